@@ -1,6 +1,5 @@
 //! Keeps thousands of idle sessions open on a few threads.
 
-use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -10,16 +9,13 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::codes::NODE_EXISTS;
-use crate::connection::{
-    ConnectRequest, FrameStream, PING_XID, Packet, Reply, decode_connect_response, decode_packet,
-    encode_connect_request, encode_request,
-};
+use crate::connection::{AsyncConnection, ConnectRequest, ConnectionLost, Packet, SessionLost};
 use crate::lock;
 use crate::op::flags;
-use crate::session::SessionLost;
+use crate::watches::{ReconnectBehavior, Watch};
 use crate::{Op, wait};
 
 /// Limit for connect requests in flight.
@@ -27,9 +23,6 @@ const CONNECTS_IN_FLIGHT_MAX: usize = 300;
 
 /// Delay before a session tries the next member.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
-
-/// The xid with which clients send `setWatches`.
-const SET_WATCHES_XID: i32 = -8;
 
 /// Number of sessions in this process, over all instances.
 static TOTAL_SESSIONS: AtomicUsize = AtomicUsize::new(0);
@@ -196,124 +189,81 @@ struct IdleSession {
 impl IdleSession {
     async fn run(mut self, first: SocketAddr) {
         let shared = self.shared.clone();
-        let members = &shared.members;
-        let mut address = first;
-        let mut next_member = self.number % members.len();
+        let others = shared.members.iter().cycle().skip(self.number % shared.members.len() + 1);
+        let mut disconnected_at = Instant::now();
 
-        loop {
-            let disconnected_at = Instant::now();
-            let connected = loop {
-                match self.connect(address).await {
-                    Ok(Ok(connected)) => break connected,
-                    Ok(Err(_lost)) => {
-                        shared.expired.fetch_add(1, Ordering::SeqCst);
-                        return;
-                    }
-                    Err(_) => {}
+        for address in [&first].into_iter().chain(others) {
+            let mut connection = match self.connect(*address).await {
+                Ok(Ok(connection)) => connection,
+                Ok(Err(_lost)) => {
+                    shared.expired.fetch_add(1, Ordering::SeqCst);
+                    return;
                 }
-                next_member = (next_member + 1) % members.len();
-                address = members[next_member];
-                sleep(RETRY_DELAY).await;
+                Err(ConnectionLost) => {
+                    sleep(RETRY_DELAY).await;
+                    continue;
+                }
             };
-
             {
                 let mut longest = lock(&shared.longest_disconnect);
                 *longest = disconnected_at.elapsed().max(*longest);
             }
 
+            // Spread the pings of all sessions over time.
+            let timeout = self.request.timeout();
+            let first_ping_at = Instant::now() + timeout.mul_f64(fastrand::f64() / 3.0);
+            let note_zxid = |packet| {
+                if let Packet::Reply(reply) = packet {
+                    self.request.last_zxid = self.request.last_zxid.max(reply.zxid);
+                }
+            };
+
             shared.connected.fetch_add(1, Ordering::SeqCst);
-            let _broken = self.send_pings(connected).await;
+            connection.keep_alive(timeout, first_ping_at, note_zxid).await;
             shared.connected.fetch_sub(1, Ordering::SeqCst);
             shared.connections_lost.fetch_add(1, Ordering::SeqCst);
-
-            next_member = (next_member + 1) % members.len();
-            address = members[next_member];
+            disconnected_at = Instant::now();
         }
     }
 
-    /// Sends a connect request and creates the ephemeral znode if it is missing. The outer error
-    /// means that this attempt has failed, and the inner one that the session has ended.
+    /// Connects, creates the ephemeral znode if it is missing, and sets the watches. The outer
+    /// error means that this attempt has failed, and the inner one that the session has ended.
     async fn connect(
         &mut self,
         address: SocketAddr,
-    ) -> io::Result<Result<FrameStream<TcpStream>, SessionLost>> {
+    ) -> Result<Result<AsyncConnection<TcpStream>, SessionLost>, ConnectionLost> {
         let shared = self.shared.clone();
-        let _permit = shared.connect_permits.acquire().await.map_err(io::Error::other)?;
+        let _permit = shared.connect_permits.acquire().await;
 
         // A frozen member accepts the connection and never answers.
         let deadline = Instant::now() + self.request.timeout() / 3;
-        let stream = timeout_at(deadline, TcpStream::connect(address)).await??;
-        stream.set_nodelay(true)?;
-        let mut connection = FrameStream::new(stream);
-        connection.write(&encode_connect_request(&self.request)).await?;
-        let response = decode_connect_response(timeout_at(deadline, connection.read_frame()).await??)?;
+        let Ok(Ok(stream)) = timeout_at(deadline, TcpStream::connect(address)).await else {
+            return Err(ConnectionLost);
+        };
+        stream.set_nodelay(true).or(Err(ConnectionLost))?;
+        let (mut connection, response) =
+            AsyncConnection::connect(stream, &self.request, deadline - Instant::now()).await?;
         if let Err(lost) = self.request.accept(&response) {
             return Ok(Err(lost));
         }
 
-        if !self.has_ephemeral
-            && let Some(parent) = &shared.options.ephemerals_parent
-        {
-            let create = Op::create(&format!("{parent}/e{}", self.number), b"", flags::EPHEMERAL);
-            connection.write(&encode_request(1, &create)).await?;
-            let Packet::Reply(reply) = decode_packet(timeout_at(deadline, connection.read_frame()).await??)?
-            else {
-                return Err(io::Error::other("unexpected event"));
-            };
-            self.update_last_zxid(&reply);
+        let parent = shared.options.ephemerals_parent.as_ref().filter(|_| !self.has_ephemeral);
+        let create =
+            parent.map(|parent| Op::create(&format!("{parent}/e{}", self.number), b"", flags::EPHEMERAL));
+        let path = |number| format!("/missing/{:x}-{number}", self.request.session);
+        let paths: Vec<String> = (0..shared.options.watches).map(path).collect();
+        let watches = paths.iter().map(|path| (Watch::Exists, path.as_str()));
+        let list = ReconnectBehavior::SetWatches.request(self.request.last_zxid, watches);
+
+        for op in [create, list].into_iter().flatten() {
+            let reply = connection.call(&op, deadline).await?;
+            self.request.last_zxid = self.request.last_zxid.max(reply.zxid);
             // The znode may have been created over a connection that broke before the reply.
             if reply.err != 0 && reply.err != NODE_EXISTS {
-                return Err(io::Error::other(format!("{create:?} failed with error {}", reply.err)));
+                return Err(ConnectionLost);
             }
             self.has_ephemeral = true;
         }
-
-        if shared.options.watches > 0 {
-            connection.write(&encode_request(SET_WATCHES_XID, &self.set_watches())).await?;
-            match decode_packet(timeout_at(deadline, connection.read_frame()).await??)? {
-                Packet::Reply(reply) if reply.err == 0 => self.update_last_zxid(&reply),
-                other => return Err(io::Error::other(format!("the watches were not set: {other:?}"))),
-            }
-        }
-
         Ok(Ok(connection))
-    }
-
-    fn set_watches(&self) -> Op {
-        let path = |number| format!("/missing/{:x}-{number}", self.request.session);
-        let paths: Vec<String> = (0..self.shared.options.watches).map(path).collect();
-        let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
-        Op::set_watches(self.request.last_zxid, [&[], &paths, &[]])
-    }
-
-    fn update_last_zxid(&mut self, reply: &Reply) {
-        self.request.last_zxid = self.request.last_zxid.max(reply.zxid);
-    }
-
-    /// Sends pings like a client until the connection breaks.
-    async fn send_pings(&mut self, mut connection: FrameStream<TcpStream>) -> io::Result<()> {
-        let interval = self.request.timeout() / 3;
-        // Spread the pings of all sessions over time.
-        let mut next = Instant::now() + interval.mul_f64(fastrand::f64());
-        let mut last_message_at = Instant::now();
-
-        loop {
-            tokio::select! {
-                frame = connection.read_frame() => {
-                    last_message_at = Instant::now();
-                    if let Packet::Reply(reply) = decode_packet(frame?)? {
-                        self.update_last_zxid(&reply);
-                    }
-                }
-                () = sleep_until(next) => {
-                    if last_message_at.elapsed() > interval * 2 {
-                        return Err(ErrorKind::TimedOut.into());
-                    }
-                    let ping = encode_request(PING_XID, &Op::ping());
-                    timeout(interval, connection.write(&ping)).await??;
-                    next += interval;
-                }
-            }
-        }
     }
 }

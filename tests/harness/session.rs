@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use fastrand::Rng;
 
+pub use crate::connection::SessionLost;
 use crate::connection::{ConnectRequest, PING_XID, PendingConnect, Reply};
 use crate::{ConnectResponse, Connection, Op, Packet, wait};
 
@@ -25,17 +26,6 @@ pub enum CallOutcome {
     Reply(Reply),
     /// The connection broke before the reply. The request may have been executed.
     NoReply,
-}
-
-/// Why a session cannot continue.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SessionLost {
-    /// A member answered that the session does not exist.
-    Expired,
-    /// A member answered with the id of another session.
-    OtherSession(i64),
-    /// No member accepted the session in time.
-    Unreachable,
 }
 
 /// How a session chooses the member for each connect request.
@@ -263,20 +253,5 @@ impl Session {
         };
         self.member = Some(member);
         Connection::try_connect(self.members[member], &self.request, timeout)
-    }
-}
-
-impl ConnectRequest {
-    /// Applies the response to this request, so that the request resumes the session from now on.
-    pub(crate) fn accept(&mut self, response: &ConnectResponse) -> Result<(), SessionLost> {
-        if response.session == 0 {
-            return Err(SessionLost::Expired);
-        }
-        if self.session != 0 && response.session != self.session {
-            return Err(SessionLost::OtherSession(response.session));
-        }
-
-        *self = Self::resume(response, self.last_zxid);
-        Ok(())
     }
 }

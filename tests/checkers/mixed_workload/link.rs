@@ -8,12 +8,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use harness::connection::{
-    ConnectRequest, PING_XID, decode_connect_response, encode_connect_request, encode_request,
-};
-use harness::wire::WireChecker;
+use harness::connection::{ClientProtocol, ConnectRequest, PING_XID, decode_connect_response};
 use harness::{ConnectResponse, Op};
-use proto::jute::frame;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, timeout_at};
 
@@ -29,9 +25,8 @@ pub(super) struct Link {
     stream: Box<dyn WorkloadStream>,
     pace: Pace,
     timeout: Duration,
-    received: BytesMut,
+    protocol: ClientProtocol,
     unsent: VecDeque<BytesMut>,
-    checker: WireChecker,
     /// When the socket last accepted outgoing bytes.
     sent_at: Instant,
     /// When bytes last arrived.
@@ -59,15 +54,14 @@ impl Link {
             stream,
             pace,
             timeout,
-            received: BytesMut::new(),
+            protocol: ClientProtocol::default(),
             unsent: VecDeque::new(),
-            checker: WireChecker::default(),
             sent_at: now,
             heard_at: now,
             asked_at: None,
             next_read_at: now,
         };
-        link.queue(encode_connect_request(request));
+        link.unsent.push_back(link.protocol.connect_request(request));
 
         while Instant::now() < until {
             link.transfer(until).await.ok()?;
@@ -79,18 +73,11 @@ impl Link {
     }
 
     pub(super) fn send(&mut self, xid: i32, op: &Op) {
-        self.queue(encode_request(xid, op));
-    }
-
-    fn queue(&mut self, frame: BytesMut) {
-        self.checker.sent(&frame);
-        self.unsent.push_back(frame);
+        self.unsent.push_back(self.protocol.request_as(xid, op));
     }
 
     pub(super) fn next_frame(&mut self) -> Option<Bytes> {
-        let frame = frame::take(&mut self.received, 16 << 20).expect("the member sends frames")?;
-        self.checker.received(&frame).unwrap_or_else(|violation| panic!("{violation}"));
-        Some(frame)
+        self.protocol.next_frame().expect("the member sends frames")
     }
 
     /// Returns when bytes have moved, or at `until`. Fails if a library would give up.
@@ -143,8 +130,8 @@ impl Link {
             Pace::Fast | Pace::OneThread => (FAST_READ_BYTES, Duration::ZERO),
         };
         while bytes_left > 0 {
-            self.received.reserve(bytes_left.min(32 << 10));
-            let mut buffer = (&mut self.received).limit(bytes_left);
+            self.protocol.received.reserve(bytes_left.min(32 << 10));
+            let mut buffer = (&mut self.protocol.received).limit(bytes_left);
             let read = pin!(self.stream.read_buf(&mut buffer)).poll(cx);
             match read {
                 Poll::Ready(Ok(bytes @ 1..)) => bytes_left -= bytes,

@@ -11,7 +11,22 @@ use proto::{OpCode, Stat};
 
 use crate::Op;
 
-/// The first request of a client.
+/// Xid of pings and of their replies.
+pub const PING_XID: i32 = -2;
+
+/// Why a session cannot continue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SessionLost {
+    /// A member answered that the session does not exist.
+    Expired,
+    /// A member answered with the id of another session.
+    OtherSession(i64),
+    /// No member accepted the session in time.
+    Unreachable,
+}
+
+/// The first request of a client. It holds all that a session keeps from one connection to the
+/// next.
 #[derive(Clone, Debug)]
 pub struct ConnectRequest {
     /// Last zxid that the client saw.
@@ -41,6 +56,22 @@ impl ConnectRequest {
             password: response.password.clone(),
             read_only: Some(false),
         }
+    }
+
+    /// Applies the response to this request, so that the request resumes the session from now on.
+    ///
+    /// # Errors
+    /// If the member has refused the session.
+    pub fn accept(&mut self, response: &ConnectResponse) -> Result<(), SessionLost> {
+        if response.session == 0 {
+            return Err(SessionLost::Expired);
+        }
+        if self.session != 0 && response.session != self.session {
+            return Err(SessionLost::OtherSession(response.session));
+        }
+
+        *self = Self::resume(response, self.last_zxid);
+        Ok(())
     }
 
     /// The session timeout.
@@ -144,6 +175,13 @@ impl Reply {
     pub fn acl(&self) -> Vec<String> {
         let line = |r: &mut Reader| Ok(format!("{} {}:{}", r.int()?, r.text()?, r.text()?));
         self.read(|r| Ok(r.vector(line)?.unwrap_or_default()))
+    }
+
+    /// Whether the request has failed. A failed multi has no error in its header, but the type of
+    /// its first result is -1.
+    pub fn is_failure(&self, op: &Op) -> bool {
+        self.err != 0
+            || (op.opcode == OpCode::Multi.to_wire() && self.body.starts_with(&[0xff, 0xff, 0xff, 0xff, 0]))
     }
 
     /// Decodes the error codes in a multi's record. This works only for failed multis and for

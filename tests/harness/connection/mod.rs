@@ -1,35 +1,29 @@
 //! Speaks the client protocol over one connection, frame by frame.
+//!
+//! [`ClientProtocol`] has the state of a connection, and does no I/O. [`Connection`] drives it over
+//! a blocking socket, which suits most tests, and [`AsyncConnection`] over any asynchronous stream.
 
-mod frame_stream;
+mod asynchronous;
 mod messages;
 mod pending_connect;
+mod protocol;
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
-pub use frame_stream::FrameStream;
+pub use asynchronous::{AsyncConnection, ConnectionLost};
+use bytes::Bytes;
 pub use messages::{
-    ConnectRequest, ConnectResponse, Packet, Reply, create_with_acl_entries, decode_connect_response,
-    decode_packet, encode_connect_request, encode_request, read_stat,
+    ConnectRequest, ConnectResponse, PING_XID, Packet, Reply, SessionLost, create_with_acl_entries,
+    decode_connect_response, decode_packet, encode_connect_request, encode_request, read_stat,
 };
 pub use pending_connect::PendingConnect;
-use proto::OpCode;
 use proto::jute::frame;
+pub use protocol::ClientProtocol;
 
 use crate::Op;
 use crate::options::{SLOW_TICK_MS, has_slow_timers};
-use crate::wire::WireChecker;
-
-/// Xid of pings and of their replies.
-pub const PING_XID: i32 = -2;
-
-/// Xid of `auth` requests and of their replies.
-const AUTH_XID: i32 = -4;
-
-/// Upper limit for the size of a reply. Tests read larger replies than clients do.
-const REPLY_BYTES_MAX: usize = 64 << 20;
 
 /// Timeout for opening a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -39,14 +33,12 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub struct Connection {
     stream: TcpStream,
-    receive_buffer: BytesMut,
-    next_xid: i32,
-    checker: WireChecker,
+    protocol: ClientProtocol,
 }
 
 impl Connection {
     fn new(stream: TcpStream) -> Self {
-        Self { stream, receive_buffer: BytesMut::new(), next_xid: 1, checker: WireChecker::default() }
+        Self { stream, protocol: ClientProtocol::default() }
     }
 
     /// Opens a TCP connection without sending anything.
@@ -160,7 +152,7 @@ impl Connection {
 
     /// The TCP stream, for a client that reads frames itself. No answer may be in flight.
     pub fn into_stream(self) -> TcpStream {
-        debug_assert!(self.receive_buffer.is_empty());
+        debug_assert!(self.protocol.received.is_empty());
         self.stream
     }
 
@@ -169,7 +161,7 @@ impl Connection {
     /// # Errors
     /// If the connection is broken.
     pub fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.checker.sent(bytes);
+        self.protocol.checker.sent(bytes);
         self.stream.write_all(bytes)
     }
 
@@ -178,15 +170,19 @@ impl Connection {
     /// # Errors
     /// If the connection is broken.
     pub fn send(&mut self, op: &Op) -> io::Result<i32> {
-        let xid = match OpCode::from_wire(op.opcode) {
-            Some(OpCode::Ping) => PING_XID,
-            Some(OpCode::Auth) => AUTH_XID,
-            _ => {
-                self.next_xid += 1;
-                self.next_xid - 1
-            }
-        };
-        self.send_as(xid, op).map(|()| xid)
+        let (xid, request) = self.protocol.request(op);
+        self.stream.write_all(&request).map(|()| xid)
+    }
+
+    /// Sends the requests in one write, so that the member reads them together. Returns their xids.
+    ///
+    /// # Panics
+    /// If the connection is broken.
+    #[track_caller]
+    pub fn send_at_once(&mut self, ops: impl IntoIterator<Item = Op>) -> std::vec::IntoIter<i32> {
+        let (xids, requests): (Vec<_>, Vec<_>) = ops.into_iter().map(|op| self.protocol.request(&op)).unzip();
+        self.stream.write_all(&requests.concat()).expect("send the requests");
+        xids.into_iter()
     }
 
     /// Sends a request with the given xid.
@@ -302,19 +298,15 @@ impl Connection {
 
     /// Whether the next message can be taken without reading the socket.
     pub fn has_whole_frame(&self) -> bool {
-        frame::next_length(&self.receive_buffer).is_some_and(|length| self.receive_buffer.len() >= 4 + length)
+        frame::next_length(&self.protocol.received)
+            .is_some_and(|length| self.protocol.received.len() >= 4 + length)
     }
 
     /// Reads the next frame. The errors are those of [`Self::receive`].
     pub fn read_frame(&mut self, timeout: Duration) -> io::Result<Bytes> {
         let end = Instant::now() + timeout;
         loop {
-            let next = frame::take(&mut self.receive_buffer, REPLY_BYTES_MAX)
-                .map_err(|overlong| io::Error::new(ErrorKind::InvalidData, overlong))?;
-            if let Some(frame) = next {
-                if let Err(violation) = self.checker.received(&frame) {
-                    panic!("{:?}: {violation}", self.stream.peer_addr());
-                }
+            if let Some(frame) = self.protocol.next_frame()? {
                 return Ok(frame);
             }
 
@@ -327,7 +319,7 @@ impl Connection {
             let mut chunk = [0; 64 << 10];
             match self.stream.read(&mut chunk) {
                 Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
-                Ok(count) => self.receive_buffer.extend_from_slice(&chunk[..count]),
+                Ok(count) => self.protocol.received.extend_from_slice(&chunk[..count]),
                 Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
                 Err(error) => return Err(error),
             }

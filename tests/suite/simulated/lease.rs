@@ -21,9 +21,10 @@ use consensus::simulation::{
 use futures_util::future::join_all;
 use harness::Op;
 use harness::connection::ConnectRequest;
+use harness::connection::ConnectionLost;
 use tokio::time::{Instant, sleep};
 
-use crate::connection::{ClientConnection, ConnectionLost};
+use crate::members::ClientConnection;
 use crate::workload::SessionWorkload;
 
 /// A session timeout is at least this many round trips to the voters.

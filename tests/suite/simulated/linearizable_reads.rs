@@ -18,12 +18,13 @@ use consensus::simulation::{
     run_seed, run_seeds, selected_bug,
 };
 use futures_util::future::{join, join_all};
+use harness::Op;
+use harness::connection::ConnectionLost;
 use harness::connection::{self, ConnectRequest};
-use harness::{Op, Packet};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::connection::{ClientConnection, ConnectionLost};
 use crate::cpu::CpuCosts;
+use crate::members::ClientConnection;
 use crate::members::{Members, Stores};
 use crate::workload::SessionWorkload;
 
@@ -135,8 +136,7 @@ impl Trial {
                 && let Ok((connection, response)) =
                     ClientConnection::connect(stream, &request, REPLY_TIMEOUT).await
             {
-                assert_ne!(response.session, 0, "the session has expired");
-                request = ConnectRequest::resume(&response, 0);
+                request.accept(&response).expect("the session lives");
                 session.id = response.session;
                 if self.use_connection(connection, member, sent_at, &mut session).await.is_ok() {
                     return session;
@@ -158,8 +158,7 @@ impl Trial {
     ) -> Result<(), ConnectionLost> {
         // The connect response may precede the attach, which fences the writes of earlier
         // connections. This reply does not.
-        connection.send(&Op::exists("/", false), Instant::now() + REPLY_TIMEOUT).await?;
-        receive(&mut connection).await?;
+        connection.call(&Op::exists("/", false), Instant::now() + REPLY_TIMEOUT).await?;
         session.connections.push((sent_at, self.tick()));
 
         loop {
@@ -179,7 +178,7 @@ impl Trial {
             }
 
             for operation in &mut session.ops[first..] {
-                let reply = receive(&mut connection).await?;
+                let reply = connection.receive_reply(Instant::now() + REPLY_TIMEOUT).await?;
                 operation.reply = Some(self.decode(&operation.request, &reply));
                 self.sim.record("requests answered", &[member]);
             }
@@ -232,12 +231,5 @@ impl Trial {
 
     fn tick(&self) -> Micros {
         self.clock.replace(self.clock.get() + 1)
-    }
-}
-
-async fn receive(connection: &mut ClientConnection) -> Result<connection::Reply, ConnectionLost> {
-    match connection.receive(Instant::now() + REPLY_TIMEOUT).await? {
-        Some(Packet::Reply(reply)) => Ok(reply),
-        _ => Err(ConnectionLost),
     }
 }

@@ -11,7 +11,6 @@
 mod applied;
 mod caches;
 mod client;
-mod connection;
 mod cpu;
 mod invented;
 mod lease;

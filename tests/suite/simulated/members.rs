@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use consensus::simulation::MemberHandle;
 use consensus::{ApplyListener, Consensus};
+use harness::connection::AsyncConnection;
 use node_config::HostEnvironment;
 use node_core::simulated::{SimulatedServer, SimulatedServerBuilder};
 use proto::MemberId;
@@ -25,6 +26,9 @@ const STREAM_BYTES: usize = 16 << 10;
 
 /// At least as many members as any simulation has.
 const MEMBERS_MAX: u64 = 9;
+
+/// A connection to a simulated member.
+pub(crate) type ClientConnection = AsyncConnection<DuplexStream>;
 
 /// The sizes of a member's stores and buffers.
 #[derive(Clone, Copy)]

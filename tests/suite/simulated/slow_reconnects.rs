@@ -12,11 +12,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::simulation::{Bug, Configuration, Controls, SimContext, run_directed};
+use harness::connection::ConnectionLost;
 use harness::connection::{ConnectRequest, PING_XID, Reply};
 use harness::{ConnectResponse, Op, Packet};
 use tokio::time::{Instant, sleep};
 
-use crate::connection::{ClientConnection, ConnectionLost};
+use crate::members::ClientConnection;
 use crate::workload::SessionWorkload;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -65,11 +66,7 @@ fn session_outlives_one_stall_of_all_disks() {
             client.controls.set_disks_stalled(member < 3);
             sleep(TIMEOUT * 2 / 3).await;
         }
-        client
-            .workload
-            .applied
-            .session_end(client.opened.session)
-            .map_or(Ok(()), |_| Err("the session has expired"))
+        client.session_end().map_or(Ok(()), |_| Err("the session has expired"))
     });
 }
 
@@ -97,8 +94,7 @@ fn client_that_returns_during_a_stall_waits_as_long_as_the_members_do() {
 async fn stays_connected_during_a_stall(client: &Client, stall: Duration) -> Result<(), &'static str> {
     let stall_end = Instant::now() + stall;
     let until = stall_end + TIMEOUT;
-    client.controls.set_disks_stalled(true);
-    let (mut connection, _) = client.attempt_at(0).await.ok_or("no early response")?;
+    let mut connection = client.connect_during_stall().await?;
     connection.send(&Op::get_data("/", false), until).await.or(Err("connection lost"))?;
 
     while Instant::now() < stall_end {
@@ -107,8 +103,7 @@ async fn stays_connected_during_a_stall(client: &Client, stall: Duration) -> Res
         next_is_ping(&mut connection).await?.then_some(()).ok_or("a read has overtaken the attach")?;
     }
 
-    client.controls.set_fsync_time(1);
-    client.controls.set_disks_stalled(false);
+    client.repair_disks();
     if next_is_ping(&mut connection).await? { Err("a ping has two replies") } else { Ok(()) }
 }
 
@@ -146,11 +141,7 @@ async fn renewal_outlives_its_leader(client: &Client) -> Result<(), &'static str
     client.controls.crash(leader);
 
     sleep(TIMEOUT * 2 / 3).await;
-    client
-        .workload
-        .applied
-        .session_end(client.opened.session)
-        .map_or(Ok(()), |_| Err("the session ends while its client trusts it"))
+    client.session_end().map_or(Ok(()), |_| Err("the session ends while its client trusts it"))
 }
 
 /// Finds a seed on which the injected bug ends the session early. Without the bug, that seed and
@@ -204,8 +195,7 @@ fn client_is_not_told_that_its_session_lives_while_the_expiry_waits_for_the_disk
         let is_accepted =
             client.reconnect(&client.request()).await.is_some_and(|(_, response)| response.session != 0);
         sleep(3 * TIMEOUT).await;
-        let end =
-            client.workload.applied.session_end(client.opened.session).ok_or("the session never ends")?;
+        let end = client.session_end().ok_or("the session never ends")?;
         if is_accepted && end < asked_at + TIMEOUT { Err("an accepted session has ended") } else { Ok(()) }
     });
 }
@@ -250,8 +240,7 @@ fn write_after_an_early_response_is_dropped_if_another_attach_overtakes_it() {
 fn connection_closes_within_the_timeout_if_no_attach_follows_its_early_response() {
     check(async |client| {
         let until = Instant::now() + TIMEOUT;
-        client.controls.set_disks_stalled(true);
-        let (mut connection, _) = client.attempt_at(0).await.ok_or("no early response")?;
+        let mut connection = client.connect_during_stall().await?;
         if connection.receive(until).await.is_ok() { Err("the connection stays") } else { Ok(()) }
     });
 }
@@ -305,8 +294,7 @@ fn client_without_pings_receives_only_the_reply_to_its_write() {
 #[test]
 fn logins_are_answered_during_a_stall_and_count_after_it() {
     check(async |client| {
-        client.controls.set_disks_stalled(true);
-        let (mut connection, _) = client.attempt_at(0).await.ok_or("no early response")?;
+        let mut connection = client.connect_during_stall().await?;
 
         // The second login arrives after the first renewal of the session has run out.
         for (credentials, pause) in [(b"anna:secret", TIMEOUT / 2), (b"bert:secret", Duration::ZERO)] {
@@ -314,8 +302,7 @@ fn logins_are_answered_during_a_stall_and_count_after_it() {
             sleep(pause).await;
         }
 
-        client.controls.set_fsync_time(1);
-        client.controls.set_disks_stalled(false);
+        client.repair_disks();
         let identities = call(&mut connection, &Op::who_am_i()).await?.identities();
         let has_both =
             ["digest:anna", "digest:bert"].iter().all(|id| identities.iter().any(|identity| identity == id));
@@ -328,8 +315,7 @@ fn logins_are_answered_during_a_stall_and_count_after_it() {
 #[test]
 fn login_during_a_stall_is_not_answered_by_a_member_that_is_cut_off() {
     check(async |client| {
-        client.controls.set_disks_stalled(true);
-        let (mut connection, _) = client.attempt_at(0).await.ok_or("no early response")?;
+        let mut connection = client.connect_during_stall().await?;
         client.controls.isolate(&[1]);
         sleep(TIMEOUT / 3).await;
 
@@ -343,8 +329,7 @@ fn login_during_a_stall_is_not_answered_by_a_member_that_is_cut_off() {
 #[test]
 fn list_is_answered_during_a_stall_and_its_events_follow_the_attach() {
     check(async |client| {
-        client.controls.set_disks_stalled(true);
-        let (mut connection, _) = client.attempt_at(0).await.ok_or("no early response")?;
+        let mut connection = client.connect_during_stall().await?;
 
         let awaiting = |path| Op::set_watches(0, [&[], &[path], &[]]);
         for request in [awaiting("/never"), awaiting("/"), Op::ping()] {
@@ -352,8 +337,7 @@ fn list_is_answered_during_a_stall_and_its_events_follow_the_attach() {
             (reply.zxid == 0).then_some(()).ok_or("the reply promises events that are not sent")?;
         }
 
-        client.controls.set_fsync_time(1);
-        client.controls.set_disks_stalled(false);
+        client.repair_disks();
         match connection.receive(Instant::now() + TIMEOUT / 2).await {
             Ok(Some(Packet::Event { path, .. })) if path == "/" => {}
             _ => return Err("the missed event is lost"),
@@ -368,14 +352,12 @@ fn list_is_answered_during_a_stall_and_its_events_follow_the_attach() {
 fn client_that_waits_without_pings_keeps_its_connection_for_one_timeout_of_a_stall() {
     let violation = |stall: Duration| {
         let scenario = async move |client: &Client| {
-            client.controls.set_disks_stalled(true);
-            let (mut connection, _) = client.attempt_at(0).await.ok_or("no early response")?;
+            let mut connection = client.connect_during_stall().await?;
             let until = Instant::now() + 3 * TIMEOUT;
             connection.send(&Op::set_data("/", b"", -1), until).await.or(Err("connection lost"))?;
 
             sleep(stall).await;
-            client.controls.set_fsync_time(1);
-            client.controls.set_disks_stalled(false);
+            client.repair_disks();
             connection.receive(until).await.ok().flatten().map(drop).ok_or("connection lost")
         };
         run(0, None, Configuration::LongSyncLimit, scenario)
@@ -451,20 +433,14 @@ async fn read_with_pings(connection: &mut ClientConnection) -> Result<(), Connec
 
 /// Sends a request, and waits for the next reply as long as a client does.
 async fn call(connection: &mut ClientConnection, op: &Op) -> Result<Reply, &'static str> {
-    let until = Instant::now() + TIMEOUT * 2 / 3;
-    connection.send(op, until).await.or(Err("connection lost"))?;
-    match connection.receive(until).await {
-        Ok(Some(Packet::Reply(reply))) if reply.err == 0 => Ok(reply),
-        _ => Err("no reply within the read timeout"),
-    }
+    let reply = connection.call(op, Instant::now() + TIMEOUT * 2 / 3).await;
+    reply.ok().filter(|reply| reply.err == 0).ok_or("no reply within the read timeout")
 }
 
 /// Waits for a reply as long as a client does, and returns whether it is the reply to a ping.
 async fn next_is_ping(connection: &mut ClientConnection) -> Result<bool, &'static str> {
-    match connection.receive(Instant::now() + TIMEOUT * 2 / 3).await {
-        Ok(Some(Packet::Reply(reply))) => Ok(reply.xid == PING_XID),
-        _ => Err("no reply within the read timeout"),
-    }
+    let reply = connection.receive_reply(Instant::now() + TIMEOUT * 2 / 3).await;
+    reply.map(|reply| reply.xid == PING_XID).or(Err("no reply within the read timeout"))
 }
 
 /// Runs a scenario with several seeds, and asserts that it passes.
@@ -515,6 +491,22 @@ struct Client {
 impl Client {
     fn request(&self) -> ConnectRequest {
         ConnectRequest::resume(&self.opened, 0)
+    }
+
+    fn session_end(&self) -> Option<Instant> {
+        self.workload.applied.session_end(self.opened.session)
+    }
+
+    /// Stalls all disks, and connects to member 1.
+    async fn connect_during_stall(&self) -> Result<ClientConnection, &'static str> {
+        self.controls.set_disks_stalled(true);
+        Ok(self.attempt_at(0).await.ok_or("no early response")?.0)
+    }
+
+    /// Ends a stall, and makes the disks fast.
+    fn repair_disks(&self) {
+        self.controls.set_fsync_time(1);
+        self.controls.set_disks_stalled(false);
     }
 
     /// Tries one member after another, and gives up after the session timeout, as Curator does.

@@ -1,6 +1,6 @@
 //! Tests many TLS clients that return at the same moment, after a restart of their server.
 //!
-//! Each client must need only one handshake. By default the clients wait indefinitely, so only the
+//! Each client must need only one handshake. By default the clients wait for minutes, so only the
 //! member can cause a second one. It may rightly do so if this process gets too little CPU time to
 //! answer within the member's connect timeout.
 //!
@@ -8,23 +8,19 @@
 //! `CORRAL_STORM_SESSIONS=10000 cargo test --test members tls_reconnect -- --nocapture`. It has the
 //! documented number of clients, which abandon a slow connection as ZooKeeper's clients do.
 
-use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use harness::certificates::Certificates;
-use harness::connection::{
-    ConnectRequest, FrameStream, PING_XID, decode_connect_response, encode_connect_request, encode_request,
-};
+use harness::connection::{AsyncConnection, ConnectRequest};
 use harness::idle_sessions::take_all_file_descriptors;
-use harness::{ConnectResponse, Ensemble, Op, ServerKind, wait};
+use harness::{Ensemble, ServerKind, wait};
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
 
 use super::tls::unified_port_options;
 
@@ -54,7 +50,7 @@ fn clients_that_return_together_shake_hands_once() {
 
     let measured = std::env::var("CORRAL_STORM_SESSIONS").ok().map(|clients| clients.parse().unwrap());
     let count: usize = measured.unwrap_or(harness::size(100, 1_000));
-    let connect_timeout = if measured.is_some() { CONNECT_TIMEOUT } else { Duration::MAX };
+    let connect_timeout = if measured.is_some() { CONNECT_TIMEOUT } else { wait::TIMEOUT };
     assert!(take_all_file_descriptors() > 500 + count as u64, "{count} clients need more open files");
 
     let certificates = Certificates::new();
@@ -66,8 +62,12 @@ fn clients_that_return_together_shake_hands_once() {
     let runtime = Runtime::new().unwrap();
     let counts = Arc::new(Counts::default());
     for _ in 0..count {
-        let client = Client { connector: config.clone().into(), counts: counts.clone(), session: None };
-        runtime.spawn(client.run(ensemble.address(1), connect_timeout));
+        runtime.spawn(run_client(
+            config.clone().into(),
+            ensemble.address(1),
+            counts.clone(),
+            connect_timeout,
+        ));
     }
     let wait_for_connected = |expected: usize| {
         wait::until("all clients were connected, or none", || {
@@ -94,52 +94,26 @@ fn clients_that_return_together_shake_hands_once() {
     ensemble.wait_for_metric(1, "unsuccessful_handshake", 0);
 }
 
-struct Client {
-    connector: TlsConnector,
-    counts: Arc<Counts>,
-    session: Option<ConnectResponse>,
-}
-
-impl Client {
-    async fn run(mut self, server: SocketAddr, connect_timeout: Duration) {
-        loop {
-            if !self.counts.is_restarting.load(Ordering::SeqCst)
-                && let Ok(Ok(mut connection)) = timeout(connect_timeout, self.connect(server)).await
-            {
-                self.counts.connected.fetch_add(1, Ordering::SeqCst);
-                let _broken = send_pings(&mut connection).await;
-                self.counts.connected.fetch_sub(1, Ordering::SeqCst);
-            }
-            sleep(Duration::from_millis(50)).await;
-        }
-    }
-
-    async fn connect(&mut self, server: SocketAddr) -> io::Result<FrameStream<TlsStream<TcpStream>>> {
-        let stream = TcpStream::connect(server).await?;
-        stream.set_nodelay(true)?;
-        self.counts.handshakes.fetch_add(1, Ordering::SeqCst);
-        let mut connection = FrameStream::new(self.connector.connect(server.ip().into(), stream).await?);
-
-        let request = match &self.session {
-            None => ConnectRequest::new(SESSION_TIMEOUT_MS),
-            Some(session) => ConnectRequest::resume(session, 0),
-        };
-        connection.write(&encode_connect_request(&request)).await?;
-        let response = decode_connect_response(connection.read_frame().await?)?;
-        self.counts.has_expiry.fetch_or(response.session == 0, Ordering::SeqCst);
-        self.session = Some(response);
-        Ok(connection)
-    }
-}
-
-/// Sends pings until the connection breaks.
-async fn send_pings(connection: &mut FrameStream<TlsStream<TcpStream>>) -> io::Result<()> {
+/// Keeps one session connected. A connection attempt may take up to `connect_timeout`.
+async fn run_client(tls: TlsConnector, server: SocketAddr, counts: Arc<Counts>, connect_timeout: Duration) {
+    let mut request = ConnectRequest::new(SESSION_TIMEOUT_MS);
     loop {
-        tokio::select! {
-            frame = connection.read_frame() => drop(frame?),
-            () = sleep(CONNECT_TIMEOUT) => {
-                connection.write(&encode_request(PING_XID, &Op::ping())).await?;
-            }
+        let connect = async {
+            let stream = TcpStream::connect(server).await.ok()?;
+            stream.set_nodelay(true).ok()?;
+            counts.handshakes.fetch_add(1, Ordering::SeqCst);
+            let stream = tls.connect(server.ip().into(), stream).await.ok()?;
+            AsyncConnection::connect(stream, &request, connect_timeout).await.ok()
+        };
+
+        if !counts.is_restarting.load(Ordering::SeqCst)
+            && let Ok(Some((mut connection, response))) = timeout(connect_timeout, connect).await
+        {
+            counts.has_expiry.fetch_or(request.accept(&response).is_err(), Ordering::SeqCst);
+            counts.connected.fetch_add(1, Ordering::SeqCst);
+            connection.keep_alive(request.timeout(), Instant::now() + CONNECT_TIMEOUT, drop).await;
+            counts.connected.fetch_sub(1, Ordering::SeqCst);
         }
+        sleep(Duration::from_millis(50)).await;
     }
 }

@@ -6,11 +6,11 @@ use std::time::Duration;
 use consensus::simulation::SimRng;
 use harness::connection::{ConnectRequest, Reply};
 use harness::watches::{ReconnectBehavior, Watch};
-use harness::{ConnectResponse, Op, Packet};
+use harness::{Op, Packet};
 use tokio::time::{Instant, sleep};
 
 use super::Testbed;
-use crate::connection::ClientConnection;
+use crate::members::ClientConnection;
 
 /// So long that no fault of a simulation expires a session.
 const TIMEOUT_MS: i32 = 120_000;
@@ -41,7 +41,8 @@ pub(super) struct ReceivedEvent {
 pub(super) struct Session {
     testbed: Arc<Testbed>,
     pub(super) rng: SimRng,
-    response: Option<ConnectResponse>,
+    /// The next connect request.
+    request: ConnectRequest,
     connection: Option<ClientConnection>,
     /// Like the Java client, it takes no zxid from events or pings.
     pub(super) last_zxid: i64,
@@ -56,8 +57,9 @@ impl Session {
     pub(super) fn new(testbed: Arc<Testbed>) -> Self {
         let rng = testbed.sim.rng();
         let reconnect_behavior = rng.choose(&[ReconnectBehavior::SetWatches2, ReconnectBehavior::Nothing]);
-        let (response, connection, watches, events) = Default::default();
-        Self { testbed, rng, response, connection, last_zxid: 0, watches, reconnect_behavior, events }
+        let (connection, watches, events) = Default::default();
+        let request = ConnectRequest::new(TIMEOUT_MS);
+        Self { testbed, rng, request, connection, last_zxid: 0, watches, reconnect_behavior, events }
     }
 
     /// Connects to a random member, unless there is a connection.
@@ -70,18 +72,11 @@ impl Session {
         let member = self.rng.in_range(1..self.testbed.sim.size() + 1);
         let stream =
             self.testbed.members.dial_with_buffer(member, STREAM_BYTES).ok_or(Interruption::Disconnected)?;
-        let request = match &self.response {
-            Some(response) => ConnectRequest::resume(response, self.last_zxid),
-            None => ConnectRequest::new(TIMEOUT_MS),
-        };
-        let connected = ClientConnection::connect(stream, &request, READ_TIMEOUT).await;
+        self.request.last_zxid = self.last_zxid;
+        let connected = ClientConnection::connect(stream, &self.request, READ_TIMEOUT).await;
         let (connection, response) = connected.map_err(|_| Interruption::Disconnected)?;
-        if response.session == 0 {
-            return Err(Interruption::Expired);
-        }
-
+        self.request.accept(&response).or(Err(Interruption::Expired))?;
         self.connection = Some(connection);
-        self.response = Some(response);
         if let Some(list) = self.reconnect_behavior.request(self.last_zxid, self.watches.iter().copied()) {
             self.call(&list).await?;
         }

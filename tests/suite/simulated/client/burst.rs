@@ -7,13 +7,13 @@
 
 use checkers::watch_checker::history::{Observation, ReconnectBehavior, Watch};
 use checkers::watch_checker::paths::PathId;
+use harness::connection::ConnectionLost;
 use harness::connection::Reply;
 use tokio::time::{Instant, sleep};
 
 use super::Client;
 use super::burst_checker::BurstChecker;
 use super::request::{Read, Request, Write};
-use crate::connection::ConnectionLost;
 
 /// Maximum number of requests in a burst.
 const REQUESTS_MAX: u64 = 24;

@@ -25,19 +25,23 @@ use std::time::Duration;
 use checkers::watch_checker::history::{Millis, Observation, ReconnectBehavior, SessionLog, Watch};
 use checkers::watch_checker::paths::PathId;
 use consensus::simulation::{SimContext, SimRng, draw_session_timeout};
+use futures_util::FutureExt;
 use harness::codes::{
     BAD_VERSION, NO_CHILDREN_FOR_EPHEMERALS, NO_NODE, NO_WATCHER, NODE_EXISTS, NOT_EMPTY, event_kind,
 };
+use harness::connection::ConnectionLost;
+use harness::connection::encode_connect_request;
 use harness::connection::{ConnectRequest, Reply};
 use harness::op::flags::{EPHEMERAL, PERSISTENT};
 use harness::{ConnectResponse, Op, Packet};
-use proto::{EventKind, OpCode};
+use proto::EventKind;
+use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, sleep};
 
 use self::burst::BurstState;
 use super::applied::{ABANDONED_TIMEOUT_MS, AppliedChanges};
-use super::connection::{ClientConnection, ConnectionLost};
-use super::members::Members;
+use crate::members::ClientConnection;
+use crate::members::Members;
 
 /// Error codes that a write may get because another client was faster.
 const LOST_RACE: [i32; 5] = [NO_NODE, NO_CHILDREN_FOR_EPHEMERALS, NODE_EXISTS, NOT_EMPTY, BAD_VERSION];
@@ -220,7 +224,7 @@ impl Client {
     /// the moment, and an error if the session has expired.
     async fn connect(&mut self) -> Result<bool, End> {
         let member = self.rng.in_range(1..self.context.sim.size() + 1);
-        let Some(stream) = self.context.members.dial(member) else { return Ok(false) };
+        let Some(mut stream) = self.context.members.dial(member) else { return Ok(false) };
         let request = match &self.response {
             Some(response) => ConnectRequest::resume(response, self.last_zxid),
             None => {
@@ -233,7 +237,8 @@ impl Client {
         // Sometimes abandon the request before the member reads it. It must not reach the log.
         if self.rng.chance(50) {
             let timeout_ms = ABANDONED_TIMEOUT_MS.cast_signed();
-            ClientConnection::abandon(stream, &ConnectRequest { timeout_ms, ..request });
+            let abandoned = encode_connect_request(&ConnectRequest { timeout_ms, ..request });
+            let _written = stream.write_all(&abandoned).now_or_never();
             return Ok(false);
         }
 
@@ -480,11 +485,8 @@ impl Client {
             _ => Op::multi(&[Op::create(&name, b"", PERSISTENT), Op::set_data(&name, b"y", -1)]),
         };
 
-        let is_multi = op.opcode == OpCode::Multi.to_wire();
         let reply = self.call(&op).await?;
-        // All results of a failed multi have the type -1.
-        let is_failed_multi = is_multi && reply.body.starts_with(&[0xff; 4]);
-        if reply.err == 0 && !is_failed_multi {
+        if !reply.is_failure(&op) {
             self.log.observations.push(Observation::WriteAcknowledged);
         } else if reply.err != 0 && !LOST_RACE.contains(&reply.err) {
             self.log.violations.push(format!("a write of {name} failed: {reply:?}"));

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use consensus::simulation::SimContext;
 use harness::connection::ConnectRequest;
+use harness::connection::ConnectionLost;
 use harness::{ConnectResponse, Op};
 use tokio::time::{Instant, sleep};
 
-use crate::connection::{ClientConnection, ConnectionLost};
+use crate::members::ClientConnection;
 use crate::workload::SessionWorkload;
 
 /// The number of writes in a backlog. Each waits for the login before it, and so needs its own
