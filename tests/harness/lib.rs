@@ -63,6 +63,7 @@ mod probes;
 pub mod process;
 mod program;
 pub mod python;
+pub mod random_changes;
 pub mod realm;
 pub mod relay;
 mod seed;
@@ -71,12 +72,12 @@ pub mod session;
 mod signals;
 mod size;
 mod stalls;
-pub mod tracked_changes;
 pub mod tree;
 pub mod wait;
 pub mod watcher;
 pub mod watches;
 pub mod wire;
+pub mod write_tracker;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -15,7 +15,7 @@ use crate::{Op, Packet, Session};
 const STOP_DELAY_MAX: Duration = Duration::from_millis(100);
 
 /// A received event.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReceivedEvent {
     /// Index of the connection, from 0.
     pub connection: u32,

@@ -20,7 +20,7 @@ use harness::{Ensemble, Op, wait};
 
 use super::application::Leaves;
 use super::library::Program;
-use super::writer::{DIRECTORIES, LEAVES, Tree, Writer, leaf_path};
+use super::writer::{DIRECTORIES, LEAVES, Tree, Writer, create_directories, leaf_path};
 use super::{Fault, Library, Report};
 
 /// The pause of a writer after each change.
@@ -54,11 +54,7 @@ impl<'a> Audit<'a> {
         let relays = relays.collect::<Result<Vec<_>, _>>()?;
         let servers = relays.iter().map(|relay| relay.address().to_string()).collect::<Vec<_>>().join(",");
 
-        // These writers only create the directories. Their sessions would expire while the programs
-        // are installed and built.
-        for directory in 0..DIRECTORIES {
-            Writer::open(ensemble, directory, Rng::with_seed(seed))?;
-        }
+        create_directories(ensemble);
 
         let mut programs = Vec::new();
         let logs = ensemble.directory(1).with_file_name("clients");
@@ -72,6 +68,7 @@ impl<'a> Audit<'a> {
             });
         }
 
+        // Their sessions would have expired while the programs were installed and built.
         let writers = (0..DIRECTORIES).map(|directory| Writer::open(ensemble, directory, rng.fork()));
         let writers = writers.collect::<Result<_>>()?;
         Ok(Self { ensemble, programs, relays, writers, rng, report: Report::default() })
@@ -131,7 +128,11 @@ impl<'a> Audit<'a> {
             let Program { library, tree, .. } = program;
             let counts = report.libraries.entry(*library).or_default();
             if *library == Library::JavaWatcher {
-                let changes = self.writers.iter().flat_map(|writer| writer.changes(*tree)).collect();
+                let mut changes = BTreeMap::<_, Vec<_>>::new();
+                let all = self.writers.iter().flat_map(|writer| &writer.tracker.changes);
+                for (_, kind, path) in all.filter(|(.., path)| path.starts_with(tree.root())) {
+                    changes.entry(path.clone()).or_default().push(*kind as i32);
+                }
                 counts.lost += application.lost_events(&changes);
             }
             counts.due += application.notifications;
@@ -216,7 +217,7 @@ impl<'a> Audit<'a> {
                 let stat = (reply.err == 0).then(|| reply.stat());
                 let version = stat.as_ref().map(|stat| stat.version);
                 ensure!(
-                    version == self.writers[directory].version(leaf),
+                    version == self.writers[directory].tracker.version(&path),
                     "{path} has the version {version:?}"
                 );
                 leaves.extend(stat.map(|stat| (path, stat.mzxid)));

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fastrand::Rng;
-use harness::codes::event_kind;
 use harness::connection::Reply;
 use harness::session::{MemberChoice, SessionLost, SessionOptions};
+use harness::write_tracker::{ChangeKind, WriteTracker};
 use harness::{Op, Packet, Session};
-use proto::EventKind;
 
-use super::history::{Millis, Observation, ReconnectBehavior, SessionLog};
+use super::history::{Millis, Observation, ReconnectBehavior};
 use super::injected_bugs::{EventBug, EventBugInjector};
 use super::paths::{PathId, Paths};
+use super::recorder::SessionRecorder;
 
 /// The longest session timeout that members accept. No injected fault lasts as long.
 const TIMEOUT_MS: i32 = 60_000;
@@ -41,9 +41,7 @@ impl RoundContext {
 pub(super) struct RecordingClient {
     pub(super) context: RoundContext,
     pub(super) rng: Rng,
-    pub(super) log: SessionLog,
-    /// Events received since the last call that drained them.
-    pub(super) events: Vec<(i64, EventKind, PathId)>,
+    pub(super) recorder: SessionRecorder,
     pub(super) session: Session,
     bug_injector: EventBugInjector,
     /// Opcode of the last request.
@@ -67,13 +65,7 @@ impl RecordingClient {
 
         let mut client = Self {
             context: context.clone(),
-            log: SessionLog {
-                session: 0,
-                reconnect_behavior: behavior,
-                observations: Vec::new(),
-                violations: Vec::new(),
-            },
-            events: Vec::new(),
+            recorder: SessionRecorder::new(behavior),
             session: Session::new(&context.members, TIMEOUT_MS, options),
             bug_injector: EventBugInjector::default(),
             last_opcode: 0,
@@ -81,7 +73,7 @@ impl RecordingClient {
         };
 
         client.connect()?;
-        client.log.session = client.session.id();
+        client.recorder.log.session = client.session.id();
         Ok(client)
     }
 
@@ -94,9 +86,9 @@ impl RecordingClient {
     pub(super) fn connect(&mut self) -> Result<(), SessionLost> {
         self.session
             .connect()
-            .inspect_err(|lost| self.log.violations.push(format!("the session was lost: {lost:?}")))?;
+            .inspect_err(|lost| self.recorder.report(format!("the session was lost: {lost:?}")))?;
 
-        self.log.observations.push(Observation::Connected {
+        self.recorder.observe(Observation::Connected {
             member: self.session.member() + 1,
             last_zxid: self.session.last_zxid(),
             at: self.context.now(),
@@ -113,9 +105,8 @@ impl RecordingClient {
         loop {
             if let Some(reply) = self.receive(end)? {
                 if reply.xid != xid {
-                    self.log
-                        .violations
-                        .push(format!("received a reply to request {}, expected {xid}", reply.xid));
+                    self.recorder
+                        .report(format!("received a reply to request {}, expected {xid}", reply.xid));
                 }
                 return Ok(reply);
             }
@@ -125,14 +116,27 @@ impl RecordingClient {
         }
     }
 
+    /// Makes these changes in one transaction.
+    pub(super) fn write(
+        &mut self,
+        tracker: &mut WriteTracker,
+        changes: &[(PathId, ChangeKind)],
+    ) -> Result<(), Disconnected> {
+        let named = changes.iter().map(|(path, kind)| (self.context.paths.name(*path).to_owned(), *kind));
+        tracker.write(named.collect(), |op| self.call(op))?;
+
+        self.recorder.observe(Observation::WriteAcknowledged);
+        self.recorder.watches.values_mut().for_each(|active| active.is_replicated = true);
+        Ok(())
+    }
+
     /// Receives events for the given duration.
     pub(super) fn receive_events(&mut self, duration: Duration) -> Result<(), Disconnected> {
         let end = Instant::now() + duration;
         while Instant::now() < end {
             if let Some(reply) = self.receive(end)? {
-                self.log
-                    .violations
-                    .push(format!("received a reply to request {}, which was not sent", reply.xid));
+                self.recorder
+                    .report(format!("received a reply to request {}, which was not sent", reply.xid));
             }
         }
         Ok(())
@@ -144,7 +148,7 @@ impl RecordingClient {
         if self.session.is_connected() {
             self.session.disconnect();
             let at = self.context.now();
-            self.log.observations.push(Observation::Disconnected { at });
+            self.recorder.observe(Observation::Disconnected { at });
         }
         Disconnected
     }
@@ -164,7 +168,7 @@ impl RecordingClient {
         let at = self.context.now();
         match packet {
             Packet::Reply(reply) => {
-                self.log.observations.push(Observation::ReplyReceived {
+                self.recorder.observe(Observation::ReplyReceived {
                     zxid: reply.zxid,
                     op: self.last_opcode,
                     at,
@@ -172,16 +176,7 @@ impl RecordingClient {
                 Ok(Some(reply))
             }
             Packet::Event { zxid, kind, path } => {
-                match (event_kind(kind), self.context.paths.find(&path)) {
-                    (Some(kind), Some(path)) => {
-                        self.log.observations.push(Observation::EventReceived { zxid, kind, path, at });
-                        self.events.push((zxid, kind, path));
-                    }
-                    _ => {
-                        let text = format!("unknown event of type {kind} for {path}, zxid {zxid:#x}");
-                        self.log.observations.push(Observation::InvalidEvent(text.into()));
-                    }
-                }
+                self.recorder.record_event(&self.context.paths, (zxid, kind, &path), at);
                 Ok(None)
             }
         }

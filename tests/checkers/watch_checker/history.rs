@@ -7,28 +7,7 @@ use proto::EventKind;
 
 use super::paths::PathId;
 pub use harness::watches::{ReconnectBehavior, Watch};
-
-/// Kind of a change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ChangeKind {
-    /// The znode was created.
-    Created,
-    /// The znode was deleted.
-    Deleted,
-    /// The znode's data was written.
-    DataChanged,
-}
-
-impl ChangeKind {
-    /// The event for watches on the znode itself.
-    pub fn event(self) -> EventKind {
-        match self {
-            Self::Created => EventKind::Created,
-            Self::Deleted => EventKind::Deleted,
-            Self::DataChanged => EventKind::DataChanged,
-        }
-    }
-}
+pub use harness::write_tracker::ChangeKind;
 
 /// A change of one znode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

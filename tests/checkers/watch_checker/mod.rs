@@ -13,8 +13,8 @@ pub mod explain;
 pub mod history;
 pub mod injected_bugs;
 pub mod paths;
+pub mod recorder;
 pub mod round;
-mod tracked_writes;
 mod watcher;
 mod writer;
 

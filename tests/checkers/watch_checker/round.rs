@@ -19,7 +19,7 @@ use harness::{Ensemble, Op, Session, wait};
 
 use super::check::{Verdict, Violation, ViolationKind, check};
 use super::client::{RecordingClient, RoundContext};
-use super::history::{FaultRecord, History, Millis, ReconnectBehavior};
+use super::history::{Change, FaultRecord, History, Millis, ReconnectBehavior};
 use super::injected_bugs::EventBug;
 use super::paths::{PathId, Paths};
 use super::watcher::{WatchTargets, Watcher};
@@ -117,19 +117,24 @@ pub fn run(ensemble: &mut Ensemble, settings: &RoundSettings) -> RoundResult {
     };
 
     let mut history = History { faults, ..History::default() };
-    let mut violations = Vec::new();
-    for writer in writers {
-        let (changes, found) = writer.join().expect("a writer panicked");
-        history.changes.extend(changes);
-        violations.extend(found);
+    let mut trackers =
+        Vec::from_iter(writers.into_iter().map(|writer| writer.join().expect("a writer panicked")));
+
+    let last = trackers.iter().filter_map(|tracker| Some(tracker.changes.last()?.0)).max();
+    end.store(last.unwrap_or(1), Ordering::SeqCst);
+    for watcher in watchers {
+        let (log, tracker) = watcher.join().expect("a watching session panicked");
+        trackers.push(tracker);
+        history.sessions.push(log);
     }
 
-    let last = history.changes.iter().map(|change| change.zxid).max().unwrap_or(1);
-    end.store(last, Ordering::SeqCst);
-    for watcher in watchers {
-        let (log, changes) = watcher.join().expect("a watching session panicked");
+    let mut violations = Vec::new();
+    for tracker in trackers {
+        let id = |path: &str| paths.find(path).expect("the round has this znode");
+        let changes =
+            tracker.changes.into_iter().map(|(zxid, kind, path)| Change { zxid, path: id(&path), kind });
         history.changes.extend(changes);
-        history.sessions.push(log);
+        violations.extend(tracker.violations);
     }
 
     // The sort is stable: the changes of a transaction have one writer and are already in order.

@@ -8,18 +8,16 @@
 //! [`ReconnectBehavior::Nothing`] relies on their replication instead, and sets again only those
 //! that were too new to be certain.
 
-use std::collections::HashMap;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use harness::codes::{NO_NODE, NO_WATCHER};
 use harness::session::SessionLost;
+use harness::write_tracker::WriteTracker;
 use harness::{Op, wait};
 
 use super::client::{Disconnected, RecordingClient};
-use super::history::{Change, ChangeKind, Millis, Observation, ReconnectBehavior, SessionLog, Watch};
+use super::history::{ChangeKind, Millis, Observation, ReconnectBehavior, SessionLog, Watch};
 use super::paths::PathId;
-use super::tracked_writes::TrackedWrites;
 
 /// A watch younger than this may not be replicated yet, unless a write was acknowledged after it. A
 /// client that does not resend its watches must set such a watch again after a reconnect.
@@ -43,26 +41,13 @@ pub(super) struct WatchTargets {
     pub(super) busy_subtrees: Vec<PathId>,
 }
 
-#[derive(Clone, Copy, Debug)]
-struct ActiveWatch {
-    watch: Watch,
-    /// Zxid of the reply that set it.
-    zxid: i64,
-    /// Time of that reply.
-    at: Millis,
-    /// Whether a write was acknowledged afterwards. Then all members know the watch.
-    is_replicated: bool,
-}
-
 /// A session that watches.
 #[derive(Debug)]
 pub(super) struct Watcher {
     client: RecordingClient,
-    writes: TrackedWrites,
+    writes: WriteTracker,
     own_znode: PathId,
     targets: WatchTargets,
-    /// Watches that are set as far as the client knows, by path and [slot](Watch::slot).
-    active: HashMap<(PathId, Watch), ActiveWatch>,
     /// Watches to set: the reply was lost, or the watch may not exist any more.
     to_set: Vec<(Watch, PathId)>,
     /// Watches to set again, and when.
@@ -83,7 +68,7 @@ impl Watcher {
         let write_rate = [10, 60, 200][client.rng.usize(..3)];
 
         // Set one watch at the start, so that there are events from the beginning.
-        let first = match client.log.reconnect_behavior {
+        let first = match client.recorder.log.reconnect_behavior {
             ReconnectBehavior::SetWatches => {
                 (Watch::Exists, targets.znodes[client.rng.usize(..targets.znodes.len())])
             }
@@ -92,11 +77,10 @@ impl Watcher {
         let sets_at_once = client.rng.bool();
 
         Self {
+            writes: WriteTracker::new(&[client.context.paths.name(own_znode)]),
             client,
-            writes: TrackedWrites::new(own_znode),
             own_znode,
             targets,
-            active: HashMap::new(),
             to_set: vec![first],
             to_set_later: Vec::new(),
             sets_at_once,
@@ -108,12 +92,12 @@ impl Watcher {
 
     /// Runs until `end` is set and all changes up to that zxid are visible. Returns the log and the
     /// session's own changes.
-    pub(super) fn run(mut self, end: &AtomicI64) -> (SessionLog, Vec<Change>) {
+    pub(super) fn run(mut self, end: &AtomicI64) -> (SessionLog, WriteTracker) {
         if self.run_until(end).is_ok() {
             let _closed = self.client.call(&Op::close_session());
         }
         self.client.disconnect();
-        (self.client.log, self.writes.changes)
+        (self.client.recorder.log, self.writes)
     }
 
     fn run_until(&mut self, end: &AtomicI64) -> Result<(), SessionLost> {
@@ -148,7 +132,7 @@ impl Watcher {
             )
         });
         result.unwrap_or_else(|| {
-            self.client.log.violations.push(format!("the acknowledged zxid {end:#x} never became visible"));
+            self.client.recorder.report(format!("the acknowledged zxid {end:#x} never became visible"));
             Ok(())
         })
     }
@@ -163,7 +147,7 @@ impl Watcher {
         if let Some(position) = self.to_set_later.iter().position(|(.., due_at)| *due_at <= now) {
             let (watch, path, _) = self.to_set_later.swap_remove(position);
             // If the watch is gone, it has fired, so it was replicated.
-            return if self.active.contains_key(&(path, watch.slot())) {
+            return if self.client.recorder.watches.contains_key(&(path, watch.slot())) {
                 self.set_watch(watch, path)
             } else {
                 Ok(())
@@ -176,7 +160,9 @@ impl Watcher {
                 self.client.disconnect();
                 Ok(())
             }
-            _ if roll < self.disconnect_rate + self.write_rate => self.write(),
+            _ if roll < self.disconnect_rate + self.write_rate => {
+                self.client.write(&mut self.writes, &[(self.own_znode, ChangeKind::DataChanged)])
+            }
             500..510 => {
                 // The client is busy. Events wait in the socket and may never be read.
                 std::thread::sleep(Duration::from_millis(self.client.rng.u64(50..600)));
@@ -194,19 +180,13 @@ impl Watcher {
             }
         };
 
-        self.remove_fired_watches();
+        self.client.recorder.remove_fired_watches();
         result
-    }
-
-    fn write(&mut self) -> Result<(), Disconnected> {
-        self.writes.write(&mut self.client, &[(self.own_znode, ChangeKind::DataChanged)])?;
-        self.active.values_mut().for_each(|active| active.is_replicated = true);
-        Ok(())
     }
 
     fn set_random_watch(&mut self) -> Result<(), Disconnected> {
         let rng = &mut self.client.rng;
-        let watch = match self.client.log.reconnect_behavior {
+        let watch = match self.client.recorder.log.reconnect_behavior {
             // `setWatches` can resend only the three kinds of one-shot watches.
             ReconnectBehavior::SetWatches => Watch::ALL[rng.usize(..3)],
             ReconnectBehavior::SetWatches2 | ReconnectBehavior::Nothing => Watch::ALL[rng.usize(..5)],
@@ -216,15 +196,16 @@ impl Watcher {
             _ => self.targets.znodes[rng.usize(..self.targets.znodes.len())],
         };
 
-        let count =
-            |fits: fn(Watch) -> bool| self.active.values().filter(|active| fits(active.watch)).count();
+        let count = |fits: fn(Watch) -> bool| {
+            self.client.recorder.watches.values().filter(|active| fits(active.watch)).count()
+        };
         let has_enough = match watch {
             Watch::Persistent => count(|watch| watch == Watch::Persistent) >= PERSISTENT_MAX,
             Watch::Recursive => count(|watch| watch == Watch::Recursive) >= RECURSIVE_MAX,
             _ => count(Watch::is_one_shot) >= ONE_SHOT_MAX,
         };
 
-        if has_enough || self.active.contains_key(&(path, watch.slot())) {
+        if has_enough || self.client.recorder.watches.contains_key(&(path, watch.slot())) {
             return self.client.receive_events(Duration::from_millis(5));
         }
         self.set_watch(watch, path)
@@ -232,29 +213,14 @@ impl Watcher {
 
     fn set_watch(&mut self, watch: Watch, path: PathId) -> Result<(), Disconnected> {
         let op = watch.set_request(self.client.context.paths.name(path));
-        self.client.log.observations.push(Observation::SettingWatch(watch, path));
+        self.client.recorder.observe(Observation::SettingWatch(watch, path));
         let reply = self.client.call(&op).inspect_err(|_| self.to_set.push((watch, path)))?;
-
-        let Some(watch) = watch.after_reply(reply.err) else {
-            if reply.err != NO_NODE || !watch.is_one_shot() {
-                self.client.log.violations.push(format!("cannot set watch {watch:?}: {reply:?}"));
-            }
-            self.client.log.observations.push(Observation::RequestFailed);
-            return Ok(());
-        };
-
-        // Events before the reply belong to an older watch.
-        self.remove_fired_watches();
-        let zxid = reply.zxid;
-        let at = self.client.context.now();
-        self.client.log.observations.push(Observation::WatchSet { watch, path, zxid, at });
-        self.active.insert((path, watch.slot()), ActiveWatch { watch, zxid, at, is_replicated: false });
+        self.client.recorder.record_watch(watch, path, &reply, self.client.context.now());
         Ok(())
     }
 
     fn remove_random_watch(&mut self) -> Result<(), Disconnected> {
-        let mut active: Vec<(PathId, Watch)> = self.active.keys().copied().collect();
-        active.sort_unstable();
+        let active: Vec<(PathId, Watch)> = self.client.recorder.watches.keys().copied().collect();
         match self.client.rng.choice(active) {
             Some((path, watch)) => self.remove_watch(watch, path),
             None => Ok(()),
@@ -263,48 +229,34 @@ impl Watcher {
 
     fn remove_watch(&mut self, watch: Watch, path: PathId) -> Result<(), Disconnected> {
         let op = watch.remove_request(self.client.context.paths.name(path));
-        self.active.remove(&(path, watch.slot()));
-        self.client.log.observations.push(Observation::RemovingWatch(watch, path));
+        self.client.recorder.watches.remove(&(path, watch.slot()));
+        self.client.recorder.observe(Observation::RemovingWatch(watch, path));
         let reply = self.client.call(&op).inspect_err(|_| self.to_remove.push((watch, path)))?;
-        if ![0, NO_WATCHER].contains(&reply.err) {
-            self.client.log.violations.push(format!("cannot remove watch {watch:?}: {reply:?}"));
-        }
-
-        let zxid = reply.zxid;
-        let at = self.client.context.now();
-        self.client.log.observations.push(Observation::WatchRemoved { watch, path, zxid, at });
+        self.client.recorder.record_removal(watch, path, &reply, self.client.context.now());
         Ok(())
-    }
-
-    /// Removes the one-shot watches that have fired.
-    fn remove_fired_watches(&mut self) {
-        for (zxid, kind, path) in self.client.events.drain(..) {
-            for slot in [Watch::Data, Watch::Child] {
-                let is_older = |active: &ActiveWatch| zxid <= 0 || zxid > active.zxid;
-                if slot.is_fired_by(kind) && self.active.get(&(path, slot)).is_some_and(is_older) {
-                    self.active.remove(&(path, slot));
-                }
-            }
-        }
     }
 
     /// Restores the watches and resolves the unanswered requests after a reconnect.
     fn restore_session(&mut self) -> Result<(), Disconnected> {
         self.resend_watches()?;
-        self.remove_fired_watches();
-        self.writes.resolve_unanswered(&mut self.client)?;
-        self.remove_fired_watches();
+        self.client.recorder.remove_fired_watches();
+        self.writes.resolve(|op| self.client.call(op))?;
+        self.client.recorder.remove_fired_watches();
 
         let now = self.client.context.now();
         let is_recent = |at: Millis| now.saturating_sub(at) < REPLICATION_CERTAIN_MS;
         while let Some((watch, path)) = self.to_remove.pop() {
             self.remove_watch(watch, path)?;
-            self.remove_fired_watches();
+            self.client.recorder.remove_fired_watches();
         }
 
-        if self.client.log.reconnect_behavior == ReconnectBehavior::Nothing {
-            let unreplicated =
-                self.active.iter().filter(|(_, active)| !active.is_replicated && is_recent(active.at));
+        if self.client.recorder.log.reconnect_behavior == ReconnectBehavior::Nothing {
+            let unreplicated = self
+                .client
+                .recorder
+                .watches
+                .iter()
+                .filter(|(_, active)| !active.is_replicated && is_recent(active.at));
             let mut unreplicated: Vec<_> =
                 unreplicated.map(|((path, _), active)| (active.watch, *path)).collect();
             unreplicated.sort_unstable();
@@ -319,21 +271,20 @@ impl Watcher {
         while let Some((watch, path)) = self.to_set.pop() {
             // The watch may have fired in the meantime. Setting it again does no harm.
             let result = self.set_watch(watch, path);
-            self.remove_fired_watches();
+            self.client.recorder.remove_fired_watches();
             result?;
         }
         Ok(())
     }
 
     fn resend_watches(&mut self) -> Result<(), Disconnected> {
-        let paths = &self.client.context.paths;
-        let watches = self.active.iter().map(|((path, _), active)| (active.watch, paths.name(*path)));
-        let request = self.client.log.reconnect_behavior.request(self.client.session.last_zxid(), watches);
+        let request =
+            self.client.recorder.watch_list(&self.client.context.paths, self.client.session.last_zxid());
         let Some(op) = request else { return Ok(()) };
 
         let reply = self.client.call(&op)?;
         if reply.err != 0 {
-            self.client.log.violations.push(format!("cannot resend the watches: {reply:?}"));
+            self.client.recorder.report(format!("cannot resend the watches: {reply:?}"));
         }
         Ok(())
     }

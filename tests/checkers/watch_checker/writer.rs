@@ -8,11 +8,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use harness::session::SessionLost;
+use harness::write_tracker::ChangeKind::{Created, DataChanged, Deleted};
+use harness::write_tracker::WriteTracker;
 
 use super::client::{Disconnected, RecordingClient};
-use super::history::{Change, ChangeKind};
 use super::paths::PathId;
-use super::tracked_writes::TrackedWrites;
 
 /// The znodes of one writer.
 #[derive(Clone, Debug)]
@@ -27,7 +27,7 @@ pub(super) struct WriterZnodes {
 #[derive(Debug)]
 pub(super) struct Writer {
     client: RecordingClient,
-    writes: TrackedWrites,
+    writes: WriteTracker,
     znodes: WriterZnodes,
     /// Average pause between two steps.
     pause: Duration,
@@ -35,14 +35,15 @@ pub(super) struct Writer {
 
 impl Writer {
     pub(super) fn new(client: RecordingClient, znodes: WriterZnodes, pause: Duration) -> Self {
-        Self { writes: TrackedWrites::new(znodes.base), client, znodes, pause }
+        Self { writes: WriteTracker::new(&[client.context.paths.name(znodes.base)]), client, znodes, pause }
     }
 
-    /// Writes until `stop` is set. Returns all changes and all violations.
-    pub(super) fn run(mut self, stop: &AtomicBool) -> (Vec<Change>, Vec<String>) {
+    /// Writes until `stop` is set. Returns its changes, with all violations.
+    pub(super) fn run(mut self, stop: &AtomicBool) -> WriteTracker {
         while self.run_step(stop.load(Ordering::SeqCst)).is_ok_and(|more| more) {}
         let _closed = self.client.call(&harness::Op::close_session());
-        (self.writes.changes, self.client.log.violations)
+        self.writes.violations.append(&mut self.client.recorder.log.violations);
+        self.writes
     }
 
     /// Runs one step. Returns whether there is more to do.
@@ -50,7 +51,7 @@ impl Writer {
         if !self.client.session.is_connected() {
             self.client.connect()?;
         }
-        if self.writes.resolve_unanswered(&mut self.client).is_err() {
+        if self.writes.resolve(|op| self.client.call(op)).is_err() {
             return Ok(true);
         }
 
@@ -62,60 +63,46 @@ impl Writer {
         }
 
         // A session without watches does not need its observations.
-        self.client.log.observations.clear();
+        self.client.recorder.log.observations.clear();
         Ok(!is_stopping)
     }
 
     fn write_randomly(&mut self) -> Result<(), Disconnected> {
-        let client = &mut self.client;
-        let writes = &mut self.writes;
-        let rng = &mut client.rng;
-        let &(path, ref children) = &self.znodes.znodes[rng.usize(..self.znodes.znodes.len())];
-        let existing: Vec<PathId> = children.iter().copied().filter(|child| writes.exists(*child)).collect();
-        let missing: Vec<PathId> = children.iter().copied().filter(|child| !writes.exists(*child)).collect();
-        let missing = rng.choice(missing);
-        let delete_with_children =
-            || existing.iter().copied().chain([path]).map(|deleted| (deleted, ChangeKind::Deleted));
+        let Self { client, writes, znodes: WriterZnodes { base, znodes }, .. } = self;
+        let exists = |path: &PathId| writes.version(client.context.paths.name(*path)).is_some();
+        let &(path, ref children) = &znodes[client.rng.usize(..znodes.len())];
+        let (existing, missing): (Vec<PathId>, Vec<PathId>) = children.iter().copied().partition(exists);
+        let missing = client.rng.choice(missing);
+        let with_children = |kind| Vec::from_iter(existing.iter().chain([&path]).map(|path| (*path, kind)));
 
-        if !writes.exists(path) {
-            return match rng.u8(..10) {
-                0..2 => {
-                    writes.write(client, &[(path, ChangeKind::Created)])?;
-                    writes.write(client, &[(path, ChangeKind::Deleted)])
+        let transactions = if exists(&path) {
+            match client.rng.u8(..20) {
+                0..8 => vec![vec![(path, DataChanged)]],
+                8..12 => vec![vec![missing.map_or((children[0], Deleted), |child| (child, Created))]],
+                12..14 => {
+                    vec![vec![existing.first().map_or((*base, DataChanged), |child| (*child, Deleted))]]
                 }
-                2 => writes.write(client, &[(path, ChangeKind::Created), (path, ChangeKind::DataChanged)]),
-                3 if missing.is_some() => {
-                    let child = missing.unwrap_or(path);
-                    writes.write(client, &[(path, ChangeKind::Created), (child, ChangeKind::Created)])
-                }
-                _ => writes.write(client, &[(path, ChangeKind::Created)]),
-            };
-        }
+                14 => vec![with_children(DataChanged)],
+                // Delete and create the znode, in two transactions or in one.
+                15..17 => vec![with_children(Deleted), vec![(path, Created)]],
+                17 => vec![[with_children(Deleted), vec![(path, Created)]].concat()],
+                _ => vec![with_children(Deleted)],
+            }
+        } else {
+            match client.rng.u8(..10) {
+                0..2 => vec![vec![(path, Created)], vec![(path, Deleted)]],
+                2 => vec![vec![(path, Created), (path, DataChanged)]],
+                3 => vec![vec![(path, Created), (missing.unwrap_or(children[0]), Created)]],
+                _ => vec![vec![(path, Created)]],
+            }
+        };
 
-        match rng.u8(..20) {
-            0..8 => writes.write(client, &[(path, ChangeKind::DataChanged)]),
-            8..12 => match missing {
-                Some(child) => writes.write(client, &[(child, ChangeKind::Created)]),
-                None => writes.write(client, &[(children[0], ChangeKind::Deleted)]),
-            },
-            12..14 => match existing.first() {
-                Some(child) => writes.write(client, &[(*child, ChangeKind::Deleted)]),
-                None => writes.write(client, &[(self.znodes.base, ChangeKind::DataChanged)]),
-            },
-            14 => {
-                let more: Vec<_> = existing.iter().map(|child| (*child, ChangeKind::DataChanged)).collect();
-                writes.write(client, &[&[(path, ChangeKind::DataChanged)], &more[..]].concat())
+        transactions.into_iter().try_for_each(|mut changes| {
+            // A multi also writes the parent, whose watches then fire twice for one zxid.
+            if changes.len() > 1 {
+                changes.insert(0, (*base, DataChanged));
             }
-            // Delete and create the znode, in two transactions or in one.
-            15..17 => {
-                writes.write(client, &delete_with_children().collect::<Vec<_>>())?;
-                writes.write(client, &[(path, ChangeKind::Created)])
-            }
-            17 => {
-                let changes: Vec<_> = delete_with_children().chain([(path, ChangeKind::Created)]).collect();
-                writes.write(client, &changes)
-            }
-            _ => writes.write(client, &delete_with_children().collect::<Vec<_>>()),
-        }
+            client.write(writes, &changes)
+        })
     }
 }

@@ -4,7 +4,7 @@ use harness::load_check::check_load;
 use harness::op::flags::PERSISTENT;
 use harness::{Connection, Ensemble, Load, Op, Packet, ServerKind};
 
-use crate::watched_znode::{ZnodeWriter, check_events, data_version, start_watchers};
+use crate::watched_load::under_load;
 
 /// Number of writing sessions, distributed evenly over the members.
 const SESSIONS: usize = 6;
@@ -22,53 +22,25 @@ fn rolling_restart_loses_no_write_session_or_event() {
     }
 
     let mut ensemble = Ensemble::start_three();
-    let addresses = ensemble.addresses();
-    let load = Load::start(&addresses, SESSIONS);
-    let writer = ZnodeWriter::start(&addresses);
-    let watchers = start_watchers(&addresses);
-    let version_at_start = writer.changes_so_far();
-    load.wait_for_progress(WRITES_PER_PHASE);
-
     // Restart the current leader first and last, so that one of them has received leadership by
-    // transfer.
+    // transfer. 0 stands for whichever member leads at that point.
     let first = ensemble.wait_for_leader();
-    let mut order = ensemble.others(first);
-    order.insert(0, first);
+    let order = [vec![first], ensemble.others(first), vec![0]].concat();
 
-    // 0 stands for whichever member leads at that point.
-    order.push(0);
-    for id in order {
-        let id = if id == 0 { ensemble.wait_for_leader() } else { id };
-        let was_leader = ensemble.leader() == Some(id);
-        let status = ensemble.stop(id);
-        assert_eq!(status.code(), Some(0), "exit code of member {id}");
+    under_load(&ensemble.addresses(), |load| {
+        for id in order {
+            let id = if id == 0 { ensemble.wait_for_leader() } else { id };
+            let was_leader = ensemble.leader() == Some(id);
+            assert_eq!(ensemble.stop(id).code(), Some(0), "exit code of member {id}");
+            if was_leader {
+                ensemble.wait_for_line(id, &["transferred leadership"]);
+            }
 
-        if was_leader {
-            let log = ensemble.log(id);
-            assert!(
-                log.contains("transferred leadership"),
-                "leader {id} did not transfer leadership:\n{log}"
-            );
+            load.wait_for_progress(WRITES_PER_PHASE);
+            ensemble.start_all();
+            load.wait_for_progress(WRITES_PER_PHASE);
         }
-
-        load.wait_for_progress(WRITES_PER_PHASE);
-        ensemble.start_member(id);
-        ensemble.wait_until_serving();
-        load.wait_for_progress(WRITES_PER_PHASE);
-    }
-
-    let records = load.pause();
-    let znodes = check_load(&ensemble.addresses(), &records);
-    let history = writer.stop();
-    eprintln!(
-        "{} acknowledged writes, {znodes} znodes, {} changes of the watched znode",
-        load.acknowledged(),
-        history.changes
-    );
-
-    for watcher in &watchers {
-        check_events(watcher, version_at_start, &history);
-    }
+    });
 }
 
 #[test]
@@ -117,7 +89,9 @@ fn stopping_member_answers_requests_in_flight() {
     idle.expect_disconnect();
 
     // Each proposed write was answered, so the client knows every write that was applied.
-    let applied = data_version(ensemble.address(ensemble.wait_for_leader()), "/writes");
+    let mut reader = ensemble.open(ensemble.wait_for_leader());
+    reader.call(&Op::sync("/"));
+    let applied = reader.call(&Op::exists("/writes", false)).stat().version;
     let acknowledged = (0..answered).filter(|request| !is_read(*request)).count();
     eprintln!("{answered} of {requests} requests were answered, {applied} writes were applied");
     assert_eq!(usize::try_from(applied).unwrap(), acknowledged);

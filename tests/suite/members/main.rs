@@ -35,7 +35,7 @@ mod stale_view;
 mod starts;
 mod ttl_and_quotas;
 mod watch_limit;
-mod watched_znode;
+mod watched_load;
 mod znode_commands;
 
 /// The permissions of an ACL entry that allows everything: read, write, create, delete and admin.

@@ -1,13 +1,12 @@
 //! Tests the Rust client `zookeeper-client` while members fail.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use harness::op::flags::PERSISTENT;
 use harness::{Ensemble, Op, Session, wait};
 use zookeeper_client as zk;
 
-use harness::tracked_changes::{ROOT, TrackedChanges, check_events};
+use harness::random_changes::{ROOT, RandomChanges};
 
 const ANYONE: zk::Acls<'static> = zk::Acls::anyone_all();
 
@@ -147,14 +146,13 @@ async fn wait_for_contenders(client: &zk::Client, count: usize) {
 #[tokio::test(flavor = "multi_thread")]
 async fn rust_client_receives_every_event_while_members_crash() {
     let mut ensemble = Ensemble::start_three();
-    let changes = TrackedChanges::prepare(&ensemble.addresses());
+    let mut changes = RandomChanges::prepare(&ensemble.addresses());
     let client = connect(&ensemble).await;
     let session = client.session_id();
     let mut events = client.watch(ROOT, zk::AddWatchMode::PersistentRecursive).await.unwrap();
 
     let received = tokio::spawn(async move {
         let mut received = Vec::new();
-        let mut seen = BTreeSet::new();
         // A write to the root marks the end of the changes.
         loop {
             let event = events.changed().await;
@@ -166,11 +164,7 @@ async fn rust_client_receives_every_event_while_members_crash() {
                 }
                 kind => kind as i32,
             };
-            let event = (event.zxid, kind, event.path);
-            // An event that was delivered just before the connection broke may come again.
-            if seen.insert(event.clone()) {
-                received.push((event.1, event.2));
-            }
+            received.push((event.zxid, kind, event.path));
         }
     });
 
@@ -187,9 +181,7 @@ async fn rust_client_receives_every_event_while_members_crash() {
         let (_, children_changed) =
             retry(async || client.list_and_watch_children("/once").await).await.unwrap();
 
-        changes.start(40);
-        ensemble.kill(member);
-        changes.wait();
+        changes.run_during(40, || ensemble.kill(member));
         // These two requests may be repeated after a lost reply. Either way the znode is created
         // and deleted at least once.
         let _created = writer.call_until_answered(&Op::create(&path, b"", PERSISTENT)).unwrap();
@@ -213,9 +205,8 @@ async fn rust_client_receives_every_event_while_members_crash() {
         ensemble.wait_until_serving();
     }
 
-    let expected = changes.finish();
     write(&mut writer, Op::set_data(ROOT, b"", -1));
     let received = received.await.unwrap();
-    check_events(&received, &expected);
+    changes.check_events(|| received.clone());
     assert_eq!(client.session_id(), session);
 }

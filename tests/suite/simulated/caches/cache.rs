@@ -156,7 +156,7 @@ impl Cache {
     /// An expiry needs a watched deletion that has left the history, and that no reply has covered.
     fn check_expiry(&self) {
         let Testbed { sim, applied, .. } = &*self.testbed;
-        let mut deletions = applied.old_deletions_after(self.session.last_zxid);
+        let mut deletions = applied.old_deletions_after(self.session.request.last_zxid);
 
         // A watch counts even if the reply to its `addWatch` was lost.
         let was_adding = !self.wanted.is_empty();

@@ -41,11 +41,9 @@ pub(super) struct ReceivedEvent {
 pub(super) struct Session {
     testbed: Arc<Testbed>,
     pub(super) rng: SimRng,
-    /// The next connect request.
-    request: ConnectRequest,
     connection: Option<ClientConnection>,
-    /// Like the Java client, it takes no zxid from events or pings.
-    pub(super) last_zxid: i64,
+    /// The next connect request. Like the Java client, it takes no zxid from events or pings.
+    pub(super) request: ConnectRequest,
     /// The watches whose `addWatch` has succeeded.
     pub(super) watches: Vec<(Watch, &'static str)>,
     reconnect_behavior: ReconnectBehavior,
@@ -59,7 +57,7 @@ impl Session {
         let reconnect_behavior = rng.choose(&[ReconnectBehavior::SetWatches2, ReconnectBehavior::Nothing]);
         let (connection, watches, events) = Default::default();
         let request = ConnectRequest::new(TIMEOUT_MS);
-        Self { testbed, rng, request, connection, last_zxid: 0, watches, reconnect_behavior, events }
+        Self { testbed, rng, request, connection, watches, reconnect_behavior, events }
     }
 
     /// Connects to a random member, unless there is a connection.
@@ -72,12 +70,13 @@ impl Session {
         let member = self.rng.in_range(1..self.testbed.sim.size() + 1);
         let stream =
             self.testbed.members.dial_with_buffer(member, STREAM_BYTES).ok_or(Interruption::Disconnected)?;
-        self.request.last_zxid = self.last_zxid;
         let connected = ClientConnection::connect(stream, &self.request, READ_TIMEOUT).await;
         let (connection, response) = connected.map_err(|_| Interruption::Disconnected)?;
         self.request.accept(&response).or(Err(Interruption::Expired))?;
         self.connection = Some(connection);
-        if let Some(list) = self.reconnect_behavior.request(self.last_zxid, self.watches.iter().copied()) {
+        if let Some(list) =
+            self.reconnect_behavior.request(self.request.last_zxid, self.watches.iter().copied())
+        {
             self.call(&list).await?;
         }
         Ok(())
@@ -97,7 +96,7 @@ impl Session {
 
         let Some(reply) = self.receive(READ_TIMEOUT).await? else { return Err(self.disconnect()) };
         if op.opcode != Op::ping().opcode {
-            self.last_zxid = self.last_zxid.max(reply.zxid);
+            self.request.last_zxid = self.request.last_zxid.max(reply.zxid);
         }
         Ok(reply)
     }

@@ -60,12 +60,12 @@ impl Client {
 
     /// Sends all requests, and then removes each one from `unanswered` as its reply arrives.
     async fn exchange(&mut self, unanswered: &mut &[Request]) -> Result<(), ConnectionLost> {
-        self.remove_fired_watches();
+        self.recorder.remove_fired_watches();
         for request in *unanswered {
             if let Some((watch, path)) = request.watch() {
-                self.log.observations.push(Observation::SettingWatch(watch, path));
+                self.recorder.observe(Observation::SettingWatch(watch, path));
             } else if let Request::RemoveWatch(watch, path) = *request {
-                self.log.observations.push(Observation::RemovingWatch(watch, path));
+                self.recorder.observe(Observation::RemovingWatch(watch, path));
             }
         }
 
@@ -109,7 +109,7 @@ impl Client {
 
     fn check_reply(&mut self, request: &Request, reply: &Reply) {
         let context = self.context.clone();
-        let events = self.events.clone();
+        let events = self.recorder.events.clone();
         let paths = context.applied.paths();
         let answer = request.decode_reply(paths, reply);
         if let Err(reason) =
@@ -117,7 +117,7 @@ impl Client {
         {
             context.sim.report_violation(&format!(
                 "member {} answers {request:?} of session {:#x} with {answer:?} at {:#x}, but {reason}",
-                self.member, self.log.session, reply.zxid
+                self.member, self.recorder.log.session, reply.zxid
             ));
         }
     }
@@ -125,18 +125,18 @@ impl Client {
     /// Records a reply for the check of lost events. `acknowledged` is the newest zxid that any
     /// client had received when the request was sent.
     fn record_reply(&mut self, request: &Request, reply: &Reply, acknowledged: u64) {
-        self.remove_fired_watches();
+        self.recorder.remove_fired_watches();
         if let Some((watch, path)) = request.watch() {
-            self.record_watch(watch, path, reply);
+            self.recorder.record_watch(watch, path, reply, self.now());
         }
 
         match *request {
             // A failed write is in the log too, so it is also ordered after the earlier watches.
-            Request::Write(_) => self.log.observations.push(Observation::WriteAcknowledged),
+            Request::Write(_) => self.recorder.observe(Observation::WriteAcknowledged),
             Request::Sync => self.check_sync(reply, acknowledged),
             Request::RemoveWatch(watch, path) => {
-                self.watches.remove(&(path, watch.slot()));
-                self.record_removal(watch, path, reply);
+                self.recorder.watches.remove(&(path, watch.slot()));
+                self.recorder.record_removal(watch, path, reply, self.now());
             }
             Request::Read(..) | Request::Ping | Request::AddWatch(..) => {}
         }
@@ -146,7 +146,7 @@ impl Client {
     fn remember_unconfirmed(&mut self, unanswered: &[Request]) {
         for request in unanswered {
             if let Request::RemoveWatch(watch, path) = *request {
-                self.watches.remove(&(path, watch.slot()));
+                self.recorder.watches.remove(&(path, watch.slot()));
                 self.unconfirmed_removals.push((watch, path));
             } else if let Some(watch) = request.watch().filter(|watch| !self.unconfirmed.contains(watch)) {
                 self.unconfirmed.push(watch);
@@ -156,7 +156,7 @@ impl Client {
 
     fn random_request(&mut self) -> Request {
         let may_write = self.burst_state().checker.possible_states() <= POSSIBLE_STATES_MAX;
-        let has_persistent_watches = self.log.reconnect_behavior != ReconnectBehavior::SetWatches;
+        let has_persistent_watches = self.recorder.log.reconnect_behavior != ReconnectBehavior::SetWatches;
 
         match self.rng.in_range(0..100) {
             0..35 if may_write => Request::Write(vec![self.random_write()]),
@@ -204,7 +204,7 @@ impl Client {
     /// events of a one-shot watch.
     fn watch_to_remove(&mut self) -> (Watch, PathId) {
         let path = self.random_own_znode();
-        let is_set = |watch: &Watch| self.watches.contains_key(&(path, *watch));
+        let is_set = |watch: &Watch| self.recorder.watches.contains_key(&(path, *watch));
         let persistent = [Watch::Persistent, Watch::Recursive].into_iter().find(is_set);
         (persistent.unwrap_or_else(|| self.rng.choose(&[Watch::Data, Watch::Child])), path)
     }

@@ -18,23 +18,21 @@ mod burst_checker;
 mod request;
 mod subtree;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use checkers::watch_checker::history::{Millis, Observation, ReconnectBehavior, SessionLog, Watch};
 use checkers::watch_checker::paths::PathId;
+use checkers::watch_checker::recorder::SessionRecorder;
 use consensus::simulation::{SimContext, SimRng, draw_session_timeout};
 use futures_util::FutureExt;
-use harness::codes::{
-    BAD_VERSION, NO_CHILDREN_FOR_EPHEMERALS, NO_NODE, NO_WATCHER, NODE_EXISTS, NOT_EMPTY, event_kind,
-};
+use harness::codes::{BAD_VERSION, NO_CHILDREN_FOR_EPHEMERALS, NO_NODE, NODE_EXISTS, NOT_EMPTY};
 use harness::connection::ConnectionLost;
 use harness::connection::encode_connect_request;
 use harness::connection::{ConnectRequest, Reply};
 use harness::op::flags::{EPHEMERAL, PERSISTENT};
 use harness::{ConnectResponse, Op, Packet};
-use proto::EventKind;
 use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, sleep};
 
@@ -93,7 +91,7 @@ pub(crate) struct Client {
     context: Arc<ClientContext>,
     number: u64,
     rng: SimRng,
-    log: SessionLog,
+    recorder: SessionRecorder,
     /// The last connect response of the session. `None` until the session is opened.
     response: Option<ConnectResponse>,
     /// Start of the last successful connect request.
@@ -107,14 +105,10 @@ pub(crate) struct Client {
     /// The stale zxid that it sends whenever it resends its watches, instead of the last one that
     /// it has seen.
     stale_list_zxid: Option<i64>,
-    /// Its watches, as far as it knows, with the zxid at which each was set.
-    watches: BTreeMap<(PathId, Watch), (Watch, i64)>,
     /// Watches whose request was not answered.
     unconfirmed: Vec<(Watch, PathId)>,
     /// Watches whose removal was not answered.
     unconfirmed_removals: Vec<(Watch, PathId)>,
-    /// The events since the last call of `remove_fired_watches`.
-    events: Vec<(i64, EventKind, PathId)>,
     /// The opcode of the request whose reply is awaited.
     last_operation: i32,
     /// `None` if it sends one request at a time.
@@ -125,12 +119,11 @@ impl Client {
     /// Creates a client. If it has znodes that no other client writes, it also sends bursts.
     pub(crate) fn new(context: Arc<ClientContext>, number: u64, own_znodes: Option<Vec<PathId>>) -> Self {
         let rng = context.sim.rng();
-        let log = empty_log(ReconnectBehavior::SetWatches2);
         Self {
             context,
             number,
             rng,
-            log,
+            recorder: SessionRecorder::new(ReconnectBehavior::SetWatches2),
             response: None,
             connected_at: Instant::now(),
             is_closing: false,
@@ -138,10 +131,8 @@ impl Client {
             connection: None,
             member: 0,
             stale_list_zxid: None,
-            watches: BTreeMap::new(),
             unconfirmed: Vec::new(),
             unconfirmed_removals: Vec::new(),
-            events: Vec::new(),
             last_operation: 0,
             bursts: own_znodes.map(BurstState::new),
         }
@@ -157,19 +148,17 @@ impl Client {
                 ReconnectBehavior::SetWatches,
                 ReconnectBehavior::Nothing,
             ]);
-            self.log = empty_log(behavior);
+            self.recorder = SessionRecorder::new(behavior);
             self.stale_list_zxid = self.draw_stale_list_zxid();
             self.response = None;
             self.connection = None;
             self.is_closing = false;
-            self.watches.clear();
             self.unconfirmed.clear();
             self.unconfirmed_removals.clear();
-            self.events.clear();
 
             let end = self.run_session().await;
             self.disconnect();
-            logs.push(std::mem::replace(&mut self.log, empty_log(behavior)));
+            logs.push(self.recorder.log.clone());
             if matches!(end, End::Simulation) {
                 return logs;
             }
@@ -179,7 +168,7 @@ impl Client {
     /// Some libraries resend their one-shot watches with the zxid 0, or with one from an earlier
     /// session.
     fn draw_stale_list_zxid(&self) -> Option<i64> {
-        let lists_one_shot_watches = self.log.reconnect_behavior == ReconnectBehavior::SetWatches;
+        let lists_one_shot_watches = self.recorder.log.reconnect_behavior == ReconnectBehavior::SetWatches;
         let earlier = self.rng.in_range(0..self.last_zxid.cast_unsigned() + 1).cast_signed();
         (lists_one_shot_watches && self.rng.chance(500)).then(|| self.rng.choose(&[0, earlier]))
     }
@@ -263,16 +252,16 @@ impl Client {
             // The simulation of `caches` checks the expiry for a forgotten deletion more closely.
             let may_have_lost = self.context.applied.old_deletions_after(self.last_zxid).next().is_some();
             if !self.is_closing && !may_have_lost && silent < timeout {
-                self.log.violations.push(format!("{previous:?} expired after {silent:?}"));
+                self.recorder.report(format!("{previous:?} expired after {silent:?}"));
             }
             return Err(End::Session);
         }
 
         if self.response.as_ref().is_some_and(|previous| previous.session != response.session) {
-            self.log.violations.push(format!("the member opened another session: {response:?}"));
+            self.recorder.report(format!("the member opened another session: {response:?}"));
         }
         self.connected_at = start;
-        self.log.session = response.session;
+        self.recorder.log.session = response.session;
         self.context
             .sim
             .record("sessions attached", &[self.number, member, response.session.cast_unsigned()]);
@@ -283,7 +272,7 @@ impl Client {
 
         let last_zxid = self.last_zxid;
         let at = self.now();
-        self.log.observations.push(Observation::Connected {
+        self.recorder.observe(Observation::Connected {
             member: usize::try_from(member).unwrap(),
             last_zxid,
             at,
@@ -294,7 +283,7 @@ impl Client {
     fn disconnect(&mut self) -> ConnectionLost {
         if self.connection.take().is_some() {
             let at = self.now();
-            self.log.observations.push(Observation::Disconnected { at });
+            self.recorder.observe(Observation::Disconnected { at });
         }
         ConnectionLost
     }
@@ -307,7 +296,7 @@ impl Client {
     }
 
     async fn send(&mut self, op: &Op, until: Instant) -> Result<SentRequest, ConnectionLost> {
-        let ended_at = self.context.applied.session_end(self.log.session);
+        let ended_at = self.context.applied.session_end(self.recorder.log.session);
         let has_long_ended = ended_at.is_some_and(|at| at.elapsed() > SESSION_END_DELAY_MAX);
         let connection = self.connection.as_mut().ok_or(ConnectionLost)?;
         let Ok(xid) = connection.send(op, until).await else { return Err(self.disconnect()) };
@@ -323,11 +312,11 @@ impl Client {
             if let Some(reply) = self.receive(until).await? {
                 let is_overtaken = reply.xid != xid && is_early_reply(&reply);
                 if reply.xid != xid && !is_overtaken {
-                    self.log.violations.push(format!("received a reply to {} instead of {xid}", reply.xid));
+                    self.recorder.report(format!("received a reply to {} instead of {xid}", reply.xid));
                 }
                 if has_long_ended {
                     let member = self.member;
-                    let session = self.log.session;
+                    let session = self.recorder.log.session;
                     let text = format!("member {member} answers for session {session:#x}, which has ended");
                     self.context.sim.report_violation(&text);
                 }
@@ -351,7 +340,7 @@ impl Client {
             Some(Packet::Reply(reply)) if is_early_reply(&reply) => Ok(Some(reply)),
             Some(Packet::Reply(reply)) => {
                 self.last_zxid = self.last_zxid.max(reply.zxid);
-                self.log.observations.push(Observation::ReplyReceived {
+                self.recorder.observe(Observation::ReplyReceived {
                     zxid: reply.zxid,
                     op: self.last_operation,
                     at,
@@ -364,16 +353,7 @@ impl Client {
                     return Ok(None);
                 }
                 self.context.sim.record("events", &[self.number, zxid.cast_unsigned()]);
-                match (event_kind(kind), self.context.applied.paths().find(&path)) {
-                    (Some(kind), Some(path)) => {
-                        self.log.observations.push(Observation::EventReceived { zxid, kind, path, at });
-                        self.events.push((zxid, kind, path));
-                    }
-                    _ => {
-                        let text = format!("event of kind {kind} at {path}, zxid {zxid:#x}");
-                        self.log.observations.push(Observation::InvalidEvent(text.into()));
-                    }
-                }
+                self.recorder.record_event(self.context.applied.paths(), (zxid, kind, &path), at);
                 Ok(None)
             }
         }
@@ -384,7 +364,7 @@ impl Client {
         let until = Instant::now() + time;
         while Instant::now() < until {
             if let Some(reply) = self.receive(until).await? {
-                self.log.violations.push(format!("a reply to the unknown request {}", reply.xid));
+                self.recorder.report(format!("a reply to the unknown request {}", reply.xid));
             }
         }
         Ok(())
@@ -416,21 +396,23 @@ impl Client {
                 self.is_closing = true;
                 let closed = self.call(&Op::close_session()).await?;
                 if closed.err != 0 {
-                    self.log.violations.push(format!("closeSession failed: {closed:?}"));
+                    self.recorder.report(format!("closeSession failed: {closed:?}"));
                 }
                 return Ok(Some(End::Session));
             }
             42..62 => self.remove_random_watch().await?,
             62..350 => self.write(path).await?,
             350..700 => {
-                let watch = match self.log.reconnect_behavior {
+                let watch = match self.recorder.log.reconnect_behavior {
                     // `setWatches` can resend only the three kinds of one-shot watches.
                     ReconnectBehavior::SetWatches => {
                         Watch::ALL[usize::try_from(self.rng.in_range(0..3)).unwrap()]
                     }
                     _ => self.rng.choose(&Watch::ALL),
                 };
-                if self.watches.len() < WATCHES_MAX && !self.watches.contains_key(&(path, watch.slot())) {
+                if self.recorder.watches.len() < WATCHES_MAX
+                    && !self.recorder.watches.contains_key(&(path, watch.slot()))
+                {
                     self.set_watch(watch, path).await?;
                 }
             }
@@ -441,7 +423,7 @@ impl Client {
                 self.listen(time).await?;
             }
         }
-        self.remove_fired_watches();
+        self.recorder.remove_fired_watches();
         Ok(None)
     }
 
@@ -487,45 +469,27 @@ impl Client {
 
         let reply = self.call(&op).await?;
         if !reply.is_failure(&op) {
-            self.log.observations.push(Observation::WriteAcknowledged);
+            self.recorder.observe(Observation::WriteAcknowledged);
         } else if reply.err != 0 && !LOST_RACE.contains(&reply.err) {
-            self.log.violations.push(format!("a write of {name} failed: {reply:?}"));
+            self.recorder.report(format!("a write of {name} failed: {reply:?}"));
         }
         Ok(())
     }
 
     async fn set_watch(&mut self, watch: Watch, path: PathId) -> Result<(), ConnectionLost> {
         let op = watch.set_request(self.context.applied.paths().name(path));
-        self.log.observations.push(Observation::SettingWatch(watch, path));
+        self.recorder.observe(Observation::SettingWatch(watch, path));
         let Ok(reply) = self.call(&op).await else {
             self.unconfirmed.push((watch, path));
             return Err(ConnectionLost);
         };
-        self.record_watch(watch, path, &reply);
+        self.recorder.record_watch(watch, path, &reply, self.now());
         Ok(())
-    }
-
-    /// Records the reply to a request that sets a watch.
-    fn record_watch(&mut self, watch: Watch, path: PathId, reply: &Reply) {
-        let Some(watch) = watch.after_reply(reply.err) else {
-            if reply.err != NO_NODE || !watch.is_one_shot() {
-                self.log.violations.push(format!("setting a watch ({watch:?}) failed: {reply:?}"));
-            }
-            self.log.observations.push(Observation::RequestFailed);
-            return;
-        };
-
-        // Events before the reply belong to an earlier watch.
-        self.remove_fired_watches();
-        let zxid = reply.zxid;
-        let at = self.now();
-        self.log.observations.push(Observation::WatchSet { watch, path, zxid, at });
-        self.watches.insert((path, watch.slot()), (watch, zxid));
     }
 
     async fn remove_random_watch(&mut self) -> Result<(), ConnectionLost> {
         let watches: Vec<(PathId, Watch)> =
-            self.watches.iter().map(|((path, _), (watch, _))| (*path, *watch)).collect();
+            self.recorder.watches.iter().map(|((path, _), active)| (*path, active.watch)).collect();
         if watches.is_empty() {
             return Ok(());
         }
@@ -535,60 +499,35 @@ impl Client {
 
     async fn remove_watch(&mut self, watch: Watch, path: PathId) -> Result<(), ConnectionLost> {
         let op = watch.remove_request(self.context.applied.paths().name(path));
-        self.watches.remove(&(path, watch.slot()));
-        self.log.observations.push(Observation::RemovingWatch(watch, path));
+        self.recorder.watches.remove(&(path, watch.slot()));
+        self.recorder.observe(Observation::RemovingWatch(watch, path));
         let Ok(reply) = self.call(&op).await else {
             self.unconfirmed_removals.push((watch, path));
             return Err(ConnectionLost);
         };
-        self.record_removal(watch, path, &reply);
+        self.recorder.record_removal(watch, path, &reply, self.now());
         Ok(())
-    }
-
-    /// Records the reply to a request that removes a watch.
-    fn record_removal(&mut self, watch: Watch, path: PathId, reply: &Reply) {
-        if ![0, NO_WATCHER].contains(&reply.err) {
-            self.log.violations.push(format!("removing a watch ({watch:?}) failed: {reply:?}"));
-        }
-        let zxid = reply.zxid;
-        let at = self.now();
-        self.log.observations.push(Observation::WatchRemoved { watch, path, zxid, at });
-    }
-
-    /// Removes the one-shot watches that the received events have fired.
-    fn remove_fired_watches(&mut self) {
-        for (zxid, kind, path) in std::mem::take(&mut self.events) {
-            for slot in [Watch::Data, Watch::Child] {
-                let is_older = |(_, since): &(Watch, i64)| zxid <= 0 || zxid > *since;
-                if slot.is_fired_by(kind) && self.watches.get(&(path, slot)).is_some_and(is_older) {
-                    self.watches.remove(&(path, slot));
-                }
-            }
-        }
     }
 
     /// Sends the watches again on a new connection, as a client library does.
     async fn send_watches(&mut self) -> Result<(), ConnectionLost> {
-        self.remove_fired_watches();
+        self.recorder.remove_fired_watches();
 
-        let paths = self.context.applied.paths();
-        let watches = self.watches.iter().map(|((path, _), (watch, _))| (*watch, paths.name(*path)));
-        let request =
-            self.log.reconnect_behavior.request(self.stale_list_zxid.unwrap_or(self.last_zxid), watches);
-        if let Some(op) = request {
+        let zxid = self.stale_list_zxid.unwrap_or(self.last_zxid);
+        if let Some(op) = self.recorder.watch_list(self.context.applied.paths(), zxid) {
             if self.stale_list_zxid.is_some() {
-                self.context.sessions_with_stale_lists.lock().unwrap().insert(self.log.session);
+                self.context.sessions_with_stale_lists.lock().unwrap().insert(self.recorder.log.session);
             }
             let reply = self.call(&op).await?;
             if reply.err != 0 {
-                self.log.violations.push(format!("sending the watches failed: {reply:?}"));
+                self.recorder.report(format!("sending the watches failed: {reply:?}"));
             }
         }
 
-        self.remove_fired_watches();
+        self.recorder.remove_fired_watches();
         while let Some((watch, path)) = self.unconfirmed_removals.pop() {
             self.remove_watch(watch, path).await?;
-            self.remove_fired_watches();
+            self.recorder.remove_fired_watches();
         }
         Ok(())
     }
@@ -607,10 +546,6 @@ impl Client {
         }
         Ok(())
     }
-}
-
-fn empty_log(reconnect_behavior: ReconnectBehavior) -> SessionLog {
-    SessionLog { session: 0, reconnect_behavior, observations: Vec::new(), violations: Vec::new() }
 }
 
 /// Whether the member has answered a ping or a list of watches ahead of earlier requests. Such an

@@ -13,7 +13,8 @@ use harness::{
 };
 
 use super::super::{TIMEOUT_MS, create};
-use super::{expect, options, under_load};
+use super::{expect, options};
+use crate::watched_load::under_load;
 
 /// Runs `corral health`. Returns whether it passed, and its output.
 fn health(ensemble: &Ensemble, id: usize, option: Option<&str>) -> (bool, String) {
@@ -28,7 +29,7 @@ fn drained_leader_loses_no_write_session_or_event() {
     let drained = ensemble.wait_for_leader();
     let asked = ensemble.follower();
 
-    let records = under_load(&ensemble, |load| {
+    let records = under_load(&ensemble.addresses(), |load| {
         expect(&ensemble, asked, &format!("drain {drained}"), 0, "is drained");
         assert_ne!(ensemble.wait_for_leader(), drained);
         load.wait_for_progress(10);

@@ -3,12 +3,13 @@
 use harness::disk_faults::DiskFault;
 use harness::{Ensemble, EnsembleOptions};
 
-use super::{expect, options, under_load};
+use super::{expect, options};
+use crate::watched_load::under_load;
 
 #[test]
 fn leader_moves_through_any_member_and_no_client_is_disconnected() {
     let ensemble = Ensemble::start(&options());
-    let records = under_load(&ensemble, |load| {
+    let records = under_load(&ensemble.addresses(), |load| {
         // Send the command to the leader, then to the successor, and then to the third member.
         for asked_index in 0..3 {
             let leader = ensemble.wait_for_leader();

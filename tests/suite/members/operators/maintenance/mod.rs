@@ -5,11 +5,7 @@ mod drain;
 mod end_session;
 mod leader;
 
-use harness::load::WriteRecord;
-use harness::load_check::check_load;
-use harness::{Ensemble, EnsembleOptions, Load, output_text, run_corral, unless_stalled, wait};
-
-use crate::watched_znode::{ZnodeWriter, check_events, start_watchers};
+use harness::{Ensemble, EnsembleOptions, output_text, run_corral, unless_stalled, wait};
 
 /// Three members whose leader changes only when a test moves it.
 fn options() -> EnsembleOptions {
@@ -32,26 +28,4 @@ fn expect(ensemble: &Ensemble, id: usize, command: &str, code: i32, part: &str) 
         unless_stalled(|| run(ensemble, id, command))
     });
     assert!(found.0 == code && found.1.contains(part), "`{command}` at member {id}: {found:?}");
-}
-
-/// Calls `maintain` while clients of all members write and watch. Checks that no write, event or
-/// session is lost, and returns the records of the writers.
-fn under_load(ensemble: &Ensemble, maintain: impl FnOnce(&Load)) -> Vec<WriteRecord> {
-    let addresses = ensemble.addresses();
-    let load = Load::start(&addresses, 9);
-    let writer = ZnodeWriter::start(&addresses);
-    let watchers = start_watchers(&addresses);
-    let version_at_start = writer.changes_so_far();
-    load.wait_for_progress(10);
-
-    maintain(&load);
-    load.wait_for_progress(10);
-
-    let records = load.pause();
-    check_load(&addresses, &records);
-    let history = writer.stop();
-    for watcher in &watchers {
-        check_events(watcher, version_at_start, &history);
-    }
-    records
 }
