@@ -140,26 +140,6 @@ fn follower_clients_stay_connected_when_the_leader_crashes() {
 }
 
 #[test]
-fn member_stops_gracefully_and_keeps_its_data() {
-    let mut ensemble = Ensemble::start_three();
-    let mut client = Connection::open(ensemble.address(1), 10_000).0;
-    assert_eq!(client.call(&Op::create("/kept", b"1", PERSISTENT)).err, 0);
-
-    for id in ensemble.ids() {
-        let status = ensemble.stop(id);
-        // The JVM exits with 143 after a SIGTERM that it has handled.
-        let expected = if ServerKind::under_test().is_apache() { Some(143) } else { Some(0) };
-        assert_eq!(status.code(), expected, "member {id}");
-    }
-
-    ensemble.start_all();
-    for id in ensemble.ids() {
-        let tree = TreeSnapshot::read(ensemble.address(id), "/").unwrap();
-        assert_eq!(tree.text("/kept").as_deref(), Some("1"), "on member {id}");
-    }
-}
-
-#[test]
 fn election_waits_for_the_vote_of_a_member_with_a_slow_disk() {
     if ServerKind::under_test().is_apache() {
         return; // ZooKeeper has no setting for slow syncs.

@@ -330,49 +330,6 @@ fn replacing_each_member_in_turn_loses_no_acknowledged_write() {
 }
 
 #[test]
-fn replaced_log_is_rejected_when_it_returns() {
-    if ServerKind::under_test().is_apache() {
-        return; // ZooKeeper accepts it.
-    }
-
-    let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_slow_elections());
-    harness::wait::until("the feature level was raised", || {
-        ensemble
-            .ids()
-            .all(|id| ensemble.metric_if_serving(id, "corral_feature_level") >= Some(1))
-            .then_some(())
-    });
-
-    // Replace member 3's disk and keep the old one. Then commit a write without member 2.
-    let [data, old, new] = ["data", "old", "new"].map(|name| ensemble.directory(3).join(name));
-    ensemble.stop(3);
-    std::fs::rename(&data, &old).unwrap();
-    std::fs::create_dir(&data).unwrap();
-    std::fs::copy(old.join("myid"), data.join("myid")).unwrap();
-    ensemble.start_member(3);
-    ensemble.wait_until_recovered();
-    ensemble.kill(2);
-    ensemble.wait_until_serving();
-    let (mut client, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
-    assert_eq!(client.call(&Op::create("/acknowledged", b"", PERSISTENT)).err, 0);
-
-    // Neither member 2 nor the old log of member 3 has this write.
-    ensemble.stop_all();
-    std::fs::rename(&data, new).unwrap();
-    std::fs::rename(old, data).unwrap();
-    ensemble.start_member(2);
-    ensemble.start_member(3);
-    ensemble.wait_for_line(3, &["member 3 has an outdated log"]);
-    assert_eq!(ensemble.leader(), None);
-
-    ensemble.stop(3);
-    ensemble.start_member(1);
-    ensemble.wait_until_serving();
-    let (mut client, _) = Connection::open(ensemble.address(2), TIMEOUT_MS);
-    assert_eq!(client.call(&Op::get_data("/acknowledged", false)).err, 0);
-}
-
-#[test]
 fn observer_is_added_and_promoted_and_two_other_members_are_removed() {
     if ServerKind::under_test().is_apache() {
         return;

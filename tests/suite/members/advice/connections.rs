@@ -6,6 +6,7 @@ use harness::ensemble::Lookup;
 
 use super::{assert_repaired, edit, options, start, wait_for_status};
 use crate::copies::create;
+use crate::operators::slips::wait_for_headline;
 
 const ALL: [usize; 3] = [1, 2, 3];
 
@@ -16,6 +17,7 @@ fn member_is_reached_once_its_name_resolves() {
     ensemble.set_lookups(&[Lookup::Host(1), Lookup::Host(2), Lookup::Fails]);
     ALL.into_iter().for_each(|id| ensemble.start_member(id));
     wait_for_status(&ensemble, 1, &["cannot be resolved", "the name server"]);
+    wait_for_headline(&ensemble, 1, "its host name cannot be resolved");
 
     ensemble.set_lookups(&[Lookup::Host(1), Lookup::Host(2), Lookup::Host(3)]);
 
@@ -31,6 +33,7 @@ fn member_is_reached_once_its_server_line_has_the_peer_port() {
     edit(&ensemble, 2, &right, &wrong);
     ALL.into_iter().for_each(|id| ensemble.start_member(id));
     wait_for_status(&ensemble, 2, &["not its peer port", "Check the ports in its server line"]);
+    wait_for_headline(&ensemble, 2, "not its peer port");
 
     edit(&ensemble, 2, &wrong, &right);
     ensemble.reload(2);
@@ -48,6 +51,7 @@ fn members_accept_each_other_once_swapped_server_lines_are_corrected() {
     }
     ALL.into_iter().for_each(|id| ensemble.start_member(id));
     wait_for_status(&ensemble, 1, &["rejects this member", "Check the addresses in the server lines"]);
+    wait_for_headline(&ensemble, 1, "is member 3, not member 2");
 
     ensemble.set_config(1, &right);
     ensemble.reload(1);
@@ -66,6 +70,7 @@ fn member_returns_once_it_has_the_secret_of_the_others() {
     let mut ensemble = start(&options(3).with_config_line(&right));
     ensemble.restart_with(3, &wrong);
     wait_for_status(&ensemble, 1, &["secret does not match", "`corral.peerSecretFile` of both"]);
+    [1, 3].into_iter().for_each(|id| wait_for_headline(&ensemble, id, "secret does not match"));
 
     ensemble.restart_with(3, &right);
 

@@ -156,7 +156,7 @@ fn members_with_swapped_logs_start_once_each_has_its_own() {
         }
     };
     swap_logs();
-    assert_refuses(&mut ensemble, 1, &["belongs to member 2", "its own directory"]);
+    assert_refuses(&mut ensemble, 1, &["belongs to member 2, and this is member 1", "its own directory"]);
 
     swap_logs();
     ensemble.start_all();

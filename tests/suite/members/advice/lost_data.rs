@@ -7,6 +7,7 @@ use harness::{Ensemble, corral_command};
 
 use super::{assert_repaired, move_away, options, start, wait_for_status};
 use crate::copies::{copy, create, data_dir, run_on, tree};
+use crate::operators::slips::wait_for_headline;
 use crate::starts::{set_members, start_with};
 
 const ALL: [usize; 3] = [1, 2, 3];
@@ -92,6 +93,8 @@ fn outdated_log_resyncs_once_all_voters_are_started() {
     put_back(&ensemble, 3, "old");
     [2, 3].into_iter().for_each(|id| ensemble.start_member(id));
     wait_for_status(&ensemble, 3, &["member 3 has an outdated log", "start all voters"]);
+    ensemble.wait_for_line(3, &["member 3 has an outdated log"]);
+    assert_eq!(ensemble.leader(), None);
 
     ensemble.start_member(1);
 
@@ -156,6 +159,8 @@ fn member_with_the_data_of_another_ensemble_joins_once_that_data_is_moved_away()
     copy(&data_dir(&other, 3), &data_dir(&ensemble, 3));
     ensemble.start_member(3);
     wait_for_status(&ensemble, 3, &["the data of another ensemble", "corral inspect state", "`state` away"]);
+    wait_for_headline(&ensemble, 1, "ensemble");
+    wait_for_headline(&ensemble, 3, "another ensemble");
 
     ensemble.stop(3);
     let inspected = run_successfully(corral_command(&["inspect", "state"]).arg(data_dir(&ensemble, 3)));
@@ -175,7 +180,11 @@ fn forced_ensemble_keeps_its_writes_if_a_returned_member_is_stopped() {
     [1, 2].into_iter().for_each(|id| start_with(&mut ensemble, id, &[1, 2]));
     create(&ensemble, 2, "/new");
     ensemble.start_member(3);
-    wait_for_status(&ensemble, 1, &["member 3 of another ensemble", "forced new ensemble", "stop"]);
+    wait_for_status(
+        &ensemble,
+        1,
+        &["receives requests from member 3 of another ensemble", "forced new ensemble", "stop"],
+    );
 
     ensemble.stop(3);
 

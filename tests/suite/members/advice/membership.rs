@@ -4,7 +4,7 @@ use harness::Ensemble;
 
 use super::{assert_repaired, edit, options, start, wait_for_status};
 use crate::copies::create;
-use crate::starts::{set_members, start_with};
+use crate::starts::{set_members, start_with, wait_for_cause};
 
 /// Gives these members the server lines of `listed`, and reloads them.
 fn reload_with(ensemble: &mut Ensemble, members: &[usize], listed: &[usize]) {
@@ -76,6 +76,7 @@ fn observer_joins_once_its_address_in_the_other_files_is_corrected() {
     create(&ensemble, 1, "/kept");
     ensemble.start_member(3);
     wait_for_status(&ensemble, 3, &["none of them has connected to it", "in the other files"]);
+    wait_for_cause(&ensemble, 3, &["none of them has connected to it", "peer port of an observer"]);
 
     for id in [1, 2] {
         edit(&ensemble, id, wrong, right);

@@ -242,20 +242,6 @@ fn lost_data_directory_is_restored_from_the_other_members() {
     stop_and_compare(&mut ensemble);
 }
 
-#[test]
-fn log_of_another_member_is_rejected() {
-    let (mut ensemble, _) = start_with_znodes(EnsembleOptions::members(3), 5);
-
-    ensemble.stop_all();
-    let one = log_dir(&ensemble, 1);
-    let other = log_dir(&ensemble, 2);
-    fs::remove_dir_all(&one).unwrap();
-    fs::rename(&other, &one).unwrap();
-
-    let last = start_error(&mut ensemble, 1);
-    assert!(last.contains("belongs to member 2, and this is member 1"), "{last}");
-}
-
 /// Checks that a failing disk stops the member with an error, that the others continue, and that
 /// the member has all acknowledged writes after a restart.
 fn check_disk_failure(fault: DiskFault, part_of_path: &str, expected: &str) {

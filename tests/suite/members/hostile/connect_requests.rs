@@ -7,9 +7,8 @@
 use std::io::Write;
 
 use bytes::{BufMut, BytesMut};
-use harness::codes::{DELETED, UNIMPLEMENTED};
+use harness::codes::UNIMPLEMENTED;
 use harness::connection::ConnectRequest;
-use harness::op::flags::EPHEMERAL;
 use harness::{ConnectResponse, Connection, EnsembleOptions, Op, is_apache};
 use proto::jute::write::Writer;
 
@@ -155,29 +154,4 @@ fn second_connect_request_is_an_unknown_operation() {
     let reply = attacker.expect_reply();
     assert_eq!((reply.xid, reply.err), (0, UNIMPLEMENTED));
     target.check("a second connect request");
-}
-
-#[test]
-fn session_id_without_password_does_not_affect_the_owner() {
-    let mut target = Target::standalone();
-    if is_apache() {
-        return; // ZooKeeper disconnects the owner before it looks at the password.
-    }
-
-    let (mut owner, session) = Connection::open(target.address(), 30_000);
-    assert_eq!(owner.call(&Op::create("/owned", b"", EPHEMERAL)).err, 0);
-    assert_eq!(owner.call(&Op::get_data("/owned", true)).err, 0);
-
-    for round in 0..200_u8 {
-        let request = ConnectRequest { password: vec![round; 16], ..ConnectRequest::resume(&session, 0) };
-        let (mut intruder, answer) = Connection::connect(target.address(), &request);
-        assert_eq!((answer.session, answer.timeout_ms, answer.password), (0, 0, vec![0; 16]));
-        intruder.expect_disconnect();
-    }
-
-    target.check("200 attempts with wrong passwords");
-    // The session still has its watch and its ephemeral.
-    let mut other = target.open_session();
-    assert_eq!(other.call(&Op::delete("/owned")).err, 0);
-    assert_eq!(owner.expect_event(), (DELETED, "/owned".to_owned()));
 }

@@ -13,7 +13,7 @@ mod probes;
 mod reloads;
 mod runbooks;
 mod server_lines;
-mod slips;
+pub(crate) mod slips;
 
 use harness::containers::run_successfully;
 use harness::op::flags::PERSISTENT;

@@ -1,4 +1,6 @@
 //! Tests that `corral status`, or the startup error, names the cause of common operator mistakes.
+//!
+//! The tests in [`advice`](crate::advice) cover the mistakes for which the status has a next step.
 
 use std::fs;
 use std::net::TcpListener;
@@ -13,7 +15,7 @@ fn options() -> EnsembleOptions {
 
 /// Waits until the first three lines of the status at this member contain `text`.
 #[track_caller]
-fn wait_for_cause(ensemble: &Ensemble, id: usize, text: &str) {
+pub(crate) fn wait_for_headline(ensemble: &Ensemble, id: usize, text: &str) {
     let mut status = String::new();
     let found = wait::within(wait::TIMEOUT / 4, || {
         status = output_text(&run_corral(&["status", "--server", &ensemble.address(id).to_string()]));
@@ -23,26 +25,13 @@ fn wait_for_cause(ensemble: &Ensemble, id: usize, text: &str) {
 }
 
 #[test]
-fn wrong_peer_secret_is_named_on_both_sides() {
-    let files = Certificates::new();
-    let [right, wrong] = ["right", "wrong"].map(|name| {
-        files.write(name, &name.repeat(8));
-        format!("corral.peerSecretFile={}", files.file(name).display())
-    });
-    let mut ensemble = Ensemble::start(&options().with_config_line(&right));
-
-    ensemble.restart_with(3, &wrong);
-    [1, 3].into_iter().for_each(|id| wait_for_cause(&ensemble, id, "secret does not match"));
-}
-
-#[test]
 fn tls_on_one_member_is_named_on_both_sides() {
     let certificates = Certificates::new();
     let stores = certificates.quorum_lines(&certificates.file("server.pem"));
     let mut ensemble = Ensemble::start(&options().with_config_line(&stores));
 
     ensemble.restart_with(3, "sslQuorum=true");
-    [1, 3].into_iter().for_each(|id| wait_for_cause(&ensemble, id, "TLS"));
+    [1, 3].into_iter().for_each(|id| wait_for_headline(&ensemble, id, "TLS"));
 }
 
 #[test]
@@ -50,10 +39,10 @@ fn stopped_members_and_lost_quorum_are_named() {
     let mut ensemble = Ensemble::start(&options());
 
     ensemble.kill(3);
-    wait_for_cause(&ensemble, 1, "member 3 is unreachable: its peer port refuses connections");
+    wait_for_headline(&ensemble, 1, "member 3 is unreachable: its peer port refuses connections");
 
     ensemble.kill(2);
-    wait_for_cause(&ensemble, 1, "No quorum at this member: 1 of 3 voters reachable");
+    wait_for_headline(&ensemble, 1, "No quorum at this member: 1 of 3 voters reachable");
 }
 
 #[test]
@@ -65,7 +54,7 @@ fn copied_myid_is_named() {
     fs::write(ensemble.directory(2).join("data/myid"), "1").unwrap();
 
     ensemble.ids().for_each(|id| ensemble.start_member(id));
-    wait_for_cause(&ensemble, 1, "`myid`");
+    wait_for_headline(&ensemble, 1, "`myid`");
 }
 
 /// Edits the configuration of one member.
@@ -74,50 +63,13 @@ fn edit(ensemble: &Ensemble, id: usize, old: &str, new: &str) {
     ensemble.set_config(id, &ensemble.config(id).replace(old, new));
 }
 
-/// The host and the peer port in the server line of a member.
-fn peer_address(ensemble: &Ensemble, id: usize) -> String {
-    let config = ensemble.config(id);
-    let line = config.lines().find_map(|line| line.strip_prefix(&format!("server.{id}="))).unwrap();
-    Vec::from_iter(line.split(':').take(2)).join(":")
-}
-
-#[test]
-fn misspelled_host_name_is_named() {
-    let mut ensemble = Ensemble::prepare(&options());
-    ensemble.place_on_hosts(&[1, 2, 3], ensemble.peer_ports());
-    ensemble.set_lookups(&[Lookup::Host(1), Lookup::Host(2), Lookup::Fails]);
-
-    ensemble.ids().for_each(|id| ensemble.start_member(id));
-    wait_for_cause(&ensemble, 1, "its host name cannot be resolved");
-}
-
-#[test]
-fn client_port_in_place_of_the_peer_port_is_named() {
-    let mut ensemble = Ensemble::prepare(&options());
-    edit(&ensemble, 1, &peer_address(&ensemble, 3), &ensemble.address(3).to_string());
-
-    ensemble.ids().for_each(|id| ensemble.start_member(id));
-    wait_for_cause(&ensemble, 1, "not its peer port");
-}
-
-#[test]
-fn swapped_server_numbers_are_named() {
-    let mut ensemble = Ensemble::prepare(&options());
-    for (old, new) in [("server.2=", "server.x="), ("server.3=", "server.2="), ("server.x=", "server.3=")] {
-        edit(&ensemble, 1, old, new);
-    }
-
-    ensemble.ids().for_each(|id| ensemble.start_member(id));
-    wait_for_cause(&ensemble, 1, "is member 3, not member 2");
-}
-
 #[test]
 fn forgotten_server_line_is_named() {
     let mut ensemble = Ensemble::prepare(&options());
     edit(&ensemble, 2, "server.3=", "#server.3=");
 
     ensemble.ids().for_each(|id| ensemble.start_member(id));
-    wait_for_cause(&ensemble, 1, "the server lines differ");
+    wait_for_headline(&ensemble, 1, "the server lines differ");
 }
 
 #[test]
@@ -127,22 +79,8 @@ fn certificate_of_another_authority_is_named() {
     let mut ensemble = Ensemble::start(&options().with_config_line(&lines(&certificates)));
 
     ensemble.restart_with(3, &lines(&others));
-    wait_for_cause(&ensemble, 1, "TLS");
-    wait_for_cause(&ensemble, 1, "authority");
-}
-
-#[test]
-fn data_of_another_ensemble_is_named() {
-    let mut ensemble = Ensemble::start(&options());
-    let mut other = Ensemble::start(&options());
-    ensemble.stop(3);
-    other.stop_all();
-    fs::remove_dir_all(ensemble.directory(3).join("data")).unwrap();
-    fs::rename(other.directory(3).join("data"), ensemble.directory(3).join("data")).unwrap();
-
-    ensemble.start_member(3);
-    [1, 3].into_iter().for_each(|id| wait_for_cause(&ensemble, id, "ensemble"));
-    wait_for_cause(&ensemble, 3, "another ensemble");
+    wait_for_headline(&ensemble, 1, "TLS");
+    wait_for_headline(&ensemble, 1, "authority");
 }
 
 /// Starts member 1 after a mistake, and checks the error with which it exits.

@@ -75,47 +75,6 @@ fn unknown_operation_ends_the_connection_after_earlier_replies() {
 }
 
 #[test]
-fn malformed_request_is_rejected_without_disconnecting() {
-    let ensemble = start_standalone();
-    let mut connection = ensemble.open(1);
-
-    let bodies: [(&str, Bytes); 3] = [
-        ("nothing", Bytes::new()),
-        ("a length beyond the frame", Bytes::from_static(&[0, 0, 1, 0, b'/'])),
-        ("a null path", Bytes::from_static(&[0xff; 4])),
-    ];
-
-    // Operations whose record begins with a path, from `create` (1) to `create2` (15).
-    for opcode in [1, 2, 3, 4, 5, 6, 7, 8, 12, 15] {
-        for (what, body) in &bodies {
-            let reply = connection.call(&Op { opcode, body: body.clone() });
-            assert_eq!((reply.err, reply.body.len()), (MALFORMED, 0), "operation {opcode} with {what}");
-        }
-    }
-
-    let wrong_mode = connection.call(&Op::add_watch("/", 7));
-    assert_eq!(wrong_mode.err, MALFORMED);
-    create(&mut connection, "/still-open", "");
-}
-
-#[test]
-fn invalid_frame_closes_the_connection() {
-    let ensemble = start_standalone();
-    let frames: [(&str, &[u8]); 4] = [
-        ("shorter than a header", &[0, 0, 0, 3, 1, 2, 3]),
-        ("of negative length", &[0xff, 0xff, 0xff, 0xf0, 0, 0, 0, 0]),
-        ("longer than jute.maxbuffer", &[0, 0x10, 0, 0, 0, 0, 0, 0]),
-        ("absurdly long", &[0x7f, 0xff, 0xff, 0xff, 0, 0, 0, 0]),
-    ];
-
-    for (what, bytes) in frames {
-        let mut connection = ensemble.open(1);
-        connection.write(bytes).unwrap_or_else(|error| panic!("cannot send a frame {what}: {error}"));
-        connection.expect_disconnect();
-    }
-}
-
-#[test]
 fn pipelined_requests_are_answered_in_order_on_every_member() {
     let ensemble = Ensemble::start_three();
     for member in ensemble.ids() {

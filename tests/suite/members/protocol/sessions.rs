@@ -49,6 +49,8 @@ fn wrong_session_password_is_rejected_without_affecting_the_owner() {
     let ensemble = Ensemble::start_three();
     let (mut owner, response) = Connection::open(ensemble.address(1), TIMEOUT_MS);
 
+    owner.call(&Op::create("/owned", b"", EPHEMERAL));
+    owner.call(&Op::get_data("/owned", true));
     // ZooKeeper disconnects the owner before it checks the password, if both are on one member.
     let members: &[usize] = if is_apache() { &[2, 3] } else { &[1, 2, 3] };
     let wrong = [vec![7; 16], vec![0; 16], vec![], response.password[..15].to_vec()];
@@ -63,7 +65,9 @@ fn wrong_session_password_is_rejected_without_affecting_the_owner() {
         check_refused(ensemble.address(*member), &unknown);
     }
 
-    create(&mut owner, "/undisturbed", "");
+    // The session still has its connection, its ephemeral and its watch.
+    let (events, reply) = owner.call_with_events(&Op::delete("/owned"));
+    assert_eq!((events, reply.err), (vec![(DELETED, "/owned".to_owned())], 0));
 }
 
 /// Checks that the member answers with the response for an expired session, and disconnects.

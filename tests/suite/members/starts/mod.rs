@@ -42,7 +42,7 @@ fn run_alone(ensemble: &mut Ensemble, id: usize, path: Option<&str>) {
 
 /// Waits until a member's log, `corral status` and `corral health` all contain these parts.
 #[track_caller]
-fn wait_for_cause(ensemble: &Ensemble, id: usize, parts: &[&str]) {
+pub(crate) fn wait_for_cause(ensemble: &Ensemble, id: usize, parts: &[&str]) {
     ensemble.wait_for_line(id, parts);
     let address = ensemble.address(id).to_string();
     for command in [["status", "--server", &address], ["health", "--in-sync", &address]] {
@@ -187,24 +187,6 @@ fn first_of_two_rebuilt_hosts_serves_without_its_vote() {
 }
 
 #[test]
-fn observer_that_the_leader_cannot_call_says_so() {
-    let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(3).with_admin());
-    for id in ALL {
-        // Member 3's line is the last one. The others list it with an address on which it does not
-        // listen.
-        let text = format!("{}:observer\n", ensemble.config(id).trim_end());
-        let wrong = text.replace("server.3=127.0.0.1:", "server.3=127.0.0.2:");
-        ensemble.set_config(id, if id == 3 { &text } else { &wrong });
-    }
-
-    [1, 2].into_iter().for_each(|id| ensemble.start_member(id));
-    create(&ensemble, 1, "/kept");
-
-    ensemble.start_member(3);
-    wait_for_cause(&ensemble, 3, &["none of them has connected to it", "peer port of an observer"]);
-}
-
-#[test]
 fn stray_single_server_and_an_empty_member_do_not_displace_the_last_real_one() {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(3));
     create(&ensemble, 1, "/real");
@@ -219,27 +201,6 @@ fn stray_single_server_and_an_empty_member_do_not_displace_the_last_real_one() {
     ensemble.start_member(1);
     [1, 3].into_iter().for_each(|id| ensemble.wait_for_line(id, &["the data of another ensemble"]));
     assert!(!ALL.iter().any(|id| accepts_sessions(ensemble.address(*id))));
-}
-
-#[test]
-fn status_of_a_forced_ensemble_names_an_old_member_that_returns() {
-    let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_admin());
-    create(&ensemble, 3, "/kept");
-
-    ensemble.stop_all();
-    run_on(&ensemble, 1, &["recover", "--force-new-ensemble", "--accept-data-loss"]);
-    ensemble.clear_data(2);
-    [1, 2].into_iter().for_each(|id| start_with(&mut ensemble, id, &[1, 2]));
-    tree(&ensemble, 2);
-
-    ensemble.start_member(3);
-    wait::until("the status named the caller", || {
-        ensemble
-            .ask(1, &["status"])
-            .to_string()
-            .contains("receives requests from member 3 of another ensemble")
-            .then_some(())
-    });
 }
 
 #[test]
