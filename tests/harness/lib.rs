@@ -7,6 +7,7 @@
 //!
 //! With `CORRAL_TEST_SERVER=apache` in the environment, the ensembles run Apache ZooKeeper from
 //! Debian's package, and with `apache-3.9` a later release. That shows which behaviour to expect.
+//! Tests that only Corral can pass use [`EnsembleOptions::corral`].
 //!
 //! # False alarms
 //!

@@ -87,6 +87,12 @@ impl EnsembleOptions {
         }
     }
 
+    /// Like [`Self::members`], for a test that ZooKeeper cannot pass. It runs Corral, whichever
+    /// server is under test.
+    pub fn corral(members: usize) -> Self {
+        Self { server: ServerKind::Corral, ..Self::members(members) }
+    }
+
     /// Keeps the default heartbeats and a short tick even in `make test`. For tests that need
     /// sessions of less than 4 s, or that wait for `syncLimit`.
     #[must_use]

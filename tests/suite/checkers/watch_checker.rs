@@ -11,7 +11,7 @@ use checkers::watch_checker::history::ReconnectBehavior;
 use checkers::watch_checker::injected_bugs::EventBug;
 use checkers::watch_checker::round::{FAULTS, RoundResult, RoundSettings, run};
 use harness::faults::FaultKind;
-use harness::{Ensemble, EnsembleOptions, ServerKind, test_seed};
+use harness::{Ensemble, EnsembleOptions, test_seed};
 
 fn settings(seed: u64, seconds: u64) -> RoundSettings {
     RoundSettings {
@@ -39,20 +39,17 @@ fn describe(outcome: &RoundResult) -> String {
 
 #[test]
 fn no_watch_event_is_lost_while_members_fail() {
-    if ServerKind::under_test().is_apache() {
-        return; // ZooKeeper loses events; the program `watch-checker` counts them.
-    }
-
     // Clients that do not send their watches sometimes receive an event twice, after the member
     // that they have left was frozen or partitioned: docs/develop/guarantees.md, "Limits".
     // `make check-watches` runs all combinations.
+    // ZooKeeper loses events; the program `watch-checker` counts them.
     for (behaviors, faults) in [
         (ReconnectBehavior::ALL.to_vec(), vec![FaultKind::Kill, FaultKind::KillAndWait]),
         (vec![ReconnectBehavior::SetWatches2, ReconnectBehavior::SetWatches], FAULTS.to_vec()),
     ] {
         let settings = RoundSettings { reconnect_behaviors: behaviors, faults, ..settings(test_seed(), 25) };
         // A member that was down for a long time receives a snapshot, which includes the watches.
-        let options = EnsembleOptions::members(3)
+        let options = EnsembleOptions::corral(3)
             .with_relays()
             .with_config_line("corral.snapshotEvery=300")
             .with_config_line("corral.logKeep=100");

@@ -32,11 +32,7 @@ fn copy(from: &Path, to: &Path) {
 
 #[test]
 fn running_members_are_compared_at_one_log_position_under_load() {
-    if ServerKind::under_test().is_apache() {
-        return;
-    }
-
-    let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_admin());
+    let mut ensemble = Ensemble::start(&EnsembleOptions::corral(3).with_admin());
     let admin: Vec<String> =
         ensemble.ids().map(|id| ensemble.admin_address(id).unwrap().to_string()).collect();
     let stop = AtomicBool::new(false);
@@ -95,11 +91,7 @@ fn running_members_are_compared_at_one_log_position_under_load() {
 
 #[test]
 fn members_with_wrong_clocks_are_compared() {
-    if ServerKind::under_test().is_apache() {
-        return;
-    }
-
-    let ensemble = Ensemble::start(&EnsembleOptions::members(3).with_admin().with_clock_shifts());
+    let ensemble = Ensemble::start(&EnsembleOptions::corral(3).with_admin().with_clock_shifts());
     for days in [3, -3] {
         ensemble.shift_clock(2, days * 86_400_000);
         assert_eq!(ensemble.compare_digests(), Ok(()), "{days} days");
@@ -108,11 +100,7 @@ fn members_with_wrong_clocks_are_compared() {
 
 #[test]
 fn killed_members_are_compared_after_replaying_their_logs() {
-    if ServerKind::under_test().is_apache() {
-        return;
-    }
-
-    let mut ensemble = Ensemble::start_three();
+    let mut ensemble = Ensemble::start(&EnsembleOptions::corral(3));
     let leader = ensemble.wait_for_leader();
     let (mut client, _) = Connection::open(ensemble.address(leader), TIMEOUT_MS);
     for number in 0..50 {
@@ -142,12 +130,8 @@ fn killed_members_are_compared_after_replaying_their_logs() {
 
 #[test]
 fn first_difference_between_members_is_described() {
-    if ServerKind::under_test().is_apache() {
-        return;
-    }
-
     // Two copies of the same data continue independently, so their logs diverge.
-    let mut ensemble = Ensemble::start(&EnsembleOptions::members(1));
+    let mut ensemble = Ensemble::start(&EnsembleOptions::corral(1));
     let (mut client, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
     assert_eq!(client.call(&Op::create("/common", b"", PERSISTENT)).err, 0);
     drop(client);

@@ -98,12 +98,9 @@ struct Fault {
 
 #[track_caller]
 fn check_requests_are_applied_once(fault: &Fault) {
-    if ServerKind::under_test().is_apache() {
-        return; // ZooKeeper disconnects, so the client cannot know the outcome.
-    }
-
+    // ZooKeeper disconnects, so the client cannot know the outcome.
     let mut ensemble =
-        Ensemble::start(&EnsembleOptions::members(3).with_relays().with_config_line(TIMEOUT_MAX));
+        Ensemble::start(&EnsembleOptions::corral(3).with_relays().with_config_line(TIMEOUT_MAX));
     let faulty = if fault.hits_leader { ensemble.wait_for_leader() } else { ensemble.follower() };
     let mut members = ensemble.others(faulty);
     let survivors: Vec<SocketAddr> = members.iter().map(|id| ensemble.address(*id)).collect();
@@ -257,11 +254,7 @@ fn check_reply(request: usize, reply: &Reply, created: &mut Vec<String>) {
 
 #[test]
 fn abandoned_reconnect_does_not_take_the_session_from_its_connection() {
-    if ServerKind::under_test().is_apache() {
-        return;
-    }
-
-    let mut ensemble = Ensemble::start_three();
+    let mut ensemble = Ensemble::start(&EnsembleOptions::corral(3));
     let leader = ensemble.wait_for_leader();
     let others = ensemble.others(leader);
     let frozen = others[0];
@@ -291,11 +284,8 @@ fn abandoned_reconnect_does_not_take_the_session_from_its_connection() {
 
 #[test]
 fn reads_continue_and_writes_wait_without_a_leader() {
-    if ServerKind::under_test().is_apache() {
-        return; // ZooKeeper disconnects.
-    }
-
-    let mut ensemble = Ensemble::start_three();
+    // ZooKeeper disconnects.
+    let mut ensemble = Ensemble::start(&EnsembleOptions::corral(3));
     let leader = ensemble.wait_for_leader();
     let others = ensemble.others(leader);
     let remaining = others[0];
@@ -332,12 +322,9 @@ fn reads_continue_and_writes_wait_without_a_leader() {
 
 #[test]
 fn member_without_a_leader_disconnects_clients_before_their_timeout() {
-    if ServerKind::under_test().is_apache() {
-        return; // ZooKeeper disconnects at once.
-    }
-
     const SHORT_MS: i32 = 9_000;
-    let mut ensemble = Ensemble::start_three();
+    // ZooKeeper disconnects at once.
+    let mut ensemble = Ensemble::start(&EnsembleOptions::corral(3));
     let leader = ensemble.wait_for_leader();
     let others = ensemble.others(leader);
     let remaining = ensemble.address(others[0]);

@@ -119,11 +119,8 @@ fn partitioned_leader_is_replaced_and_follows_after_the_partition() {
 
 #[test]
 fn follower_clients_stay_connected_when_the_leader_crashes() {
-    if ServerKind::under_test().is_apache() {
-        return; // ZooKeeper disconnects all clients of all members.
-    }
-
-    let mut ensemble = Ensemble::start_three();
+    // ZooKeeper disconnects all clients of all members.
+    let mut ensemble = Ensemble::start(&EnsembleOptions::corral(3));
     let leader = ensemble.wait_for_leader();
     let survivors: Vec<_> =
         ensemble.ids().filter(|id| *id != leader).map(|id| ensemble.address(id)).collect();
@@ -141,11 +138,8 @@ fn follower_clients_stay_connected_when_the_leader_crashes() {
 
 #[test]
 fn election_waits_for_the_vote_of_a_member_with_a_slow_disk() {
-    if ServerKind::under_test().is_apache() {
-        return; // ZooKeeper has no setting for slow syncs.
-    }
-
-    let mut ensemble = Ensemble::start_three();
+    // ZooKeeper has no setting for slow syncs.
+    let mut ensemble = Ensemble::start(&EnsembleOptions::corral(3));
     let slow = ensemble.follower();
     ensemble.stop(slow);
     // Longer than a member with a fast disk takes to store its own vote.

@@ -1,5 +1,6 @@
 //! Tests graceful shutdown and rolling restarts.
 
+use harness::EnsembleOptions;
 use harness::load_check::check_load;
 use harness::op::flags::PERSISTENT;
 use harness::{Connection, Ensemble, Load, Op, Packet, ServerKind};
@@ -17,11 +18,8 @@ const TIMEOUT_MS: i32 = 20_000;
 
 #[test]
 fn rolling_restart_loses_no_write_session_or_event() {
-    if ServerKind::under_test().is_apache() {
-        return; // ZooKeeper loses events.
-    }
-
-    let mut ensemble = Ensemble::start_three();
+    // ZooKeeper loses events.
+    let mut ensemble = Ensemble::start(&EnsembleOptions::corral(3));
     // Restart the current leader first and last, so that one of them has received leadership by
     // transfer. 0 stands for whichever member leads at that point.
     let first = ensemble.wait_for_leader();
@@ -50,11 +48,8 @@ fn stopping_member_answers_requests_in_flight() {
     // Few reads, because each waits for the writes before it. A stopping member waits two seconds
     // for all of them, also on a slow disk.
     let is_read = |request: usize| request % 100 == 99;
-    if ServerKind::under_test().is_apache() {
-        return; // ZooKeeper disconnects at once.
-    }
-
-    let mut ensemble = Ensemble::start_three();
+    // ZooKeeper disconnects at once.
+    let mut ensemble = Ensemble::start(&EnsembleOptions::corral(3));
     let leader = ensemble.wait_for_leader();
     let address = ensemble.address(leader);
     let (mut idle, _) = Connection::open(address, TIMEOUT_MS);
@@ -99,11 +94,7 @@ fn stopping_member_answers_requests_in_flight() {
 
 #[test]
 fn members_that_stop_together_do_not_wait_for_each_other() {
-    if ServerKind::under_test().is_apache() {
-        return;
-    }
-
-    let mut ensemble = Ensemble::start_three();
+    let mut ensemble = Ensemble::start(&EnsembleOptions::corral(3));
     let load = Load::start(&ensemble.addresses(), SESSIONS);
     load.wait_for_progress(WRITES_PER_PHASE);
 

@@ -21,7 +21,7 @@ const TIMEOUT_MS: i32 = 60_000;
 const LOG_DISK: &str = "/data/log/";
 
 fn options() -> EnsembleOptions {
-    let options = EnsembleOptions { server: ServerKind::Corral, ..EnsembleOptions::members(3) };
+    let options = EnsembleOptions::corral(3);
     options.with_admin().with_config_line(&format!("maxSessionTimeout={TIMEOUT_MS}"))
 }
 

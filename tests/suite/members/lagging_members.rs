@@ -122,19 +122,14 @@ fn missing_events(records: &[WriteRecord], received: &[ReceivedEvent]) -> Vec<St
 
 #[test]
 fn short_absence_is_caught_up_from_the_log_without_disturbance() {
-    if ServerKind::under_test().is_apache() {
-        return; // ZooKeeper loses events of persistent watches.
-    }
-    assert!(!receives_snapshot_after_downtime(&EnsembleOptions::members(3), false));
+    // ZooKeeper loses events of persistent watches.
+    assert!(!receives_snapshot_after_downtime(&EnsembleOptions::corral(3), false));
 }
 
 #[test]
 fn long_absence_is_caught_up_by_snapshot_without_disturbance() {
-    if ServerKind::under_test().is_apache() {
-        return;
-    }
     // These settings compact the log so early that even a short downtime requires a snapshot.
-    let options = EnsembleOptions::members(3)
+    let options = EnsembleOptions::corral(3)
         .with_config_line("corral.snapshotEvery=50")
         .with_config_line("corral.logKeep=10");
     assert!(receives_snapshot_after_downtime(&options, true));
@@ -152,12 +147,8 @@ const WRITERS: usize = 4;
 #[test]
 #[ignore = "needs its full size: run `make test-all`"]
 fn slow_member_does_not_make_the_logs_of_others_grow_without_limit() {
-    if ServerKind::under_test().is_apache() {
-        return;
-    }
-
     let mut ensemble = Ensemble::start(
-        &EnsembleOptions::members(3)
+        &EnsembleOptions::corral(3)
             .with_slow_elections()
             .with_config_line(&format!("corral.logMaxMiB={LOG_MIB}")),
     );

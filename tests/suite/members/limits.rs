@@ -20,11 +20,10 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// The longest session timeout, because some clients are idle during hundreds of log syncs.
 const TIMEOUT_MS: i32 = 60_000;
 
-/// Starts a standalone server with these configuration lines. Returns `None` for ZooKeeper, which
+/// Starts a standalone server with these configuration lines. It is Corral, because ZooKeeper
 /// has no `corral.syncDelayMs` and reads most of these keys only from system properties.
-fn start_standalone(lines: &[&str]) -> Option<Ensemble> {
-    let options = EnsembleOptions::members(1).with_config_line(&lines.join("\n"));
-    (!ServerKind::under_test().is_apache()).then(|| Ensemble::start(&options))
+fn start_standalone(lines: &[&str]) -> Ensemble {
+    Ensemble::start(&EnsembleOptions::corral(1).with_config_line(&lines.join("\n")))
 }
 
 fn create(path: &str, bytes: usize) -> Op {
@@ -43,7 +42,7 @@ fn send_at_once(connection: &mut Connection, ops: &[Op]) {
 #[test]
 fn connections_over_the_limit_are_rejected() {
     for key in ["maxClientCnxns", "maxCnxns"] {
-        let Some(ensemble) = start_standalone(&[&format!("{key}=3")]) else { return };
+        let ensemble = start_standalone(&[&format!("{key}=3")]);
 
         // Four-letter words and metric requests count as connections until they are closed, so the
         // first attempts may fail.
@@ -76,11 +75,7 @@ fn connections_over_the_limit_are_rejected() {
 
 #[test]
 fn clients_leave_file_descriptors_to_the_log_and_the_state() {
-    if ServerKind::under_test().is_apache() {
-        return;
-    }
-
-    let options = EnsembleOptions::members(1)
+    let options = EnsembleOptions::corral(1)
         .with_config_line("maxClientCnxns=0")
         // Small segments, and a flush of the state after every few of them.
         .with_config_line("corral.logMaxMiB=8")
@@ -123,9 +118,7 @@ fn clients_leave_file_descriptors_to_the_log_and_the_state() {
 
 #[test]
 fn writes_in_flight_are_limited_while_others_write() {
-    let Some(ensemble) = start_standalone(&["globalOutstandingLimit=5", "corral.syncDelayMs=100"]) else {
-        return;
-    };
+    let ensemble = start_standalone(&["globalOutstandingLimit=5", "corral.syncDelayMs=100"]);
 
     let mut other = ensemble.open(1);
     assert_eq!(other.call(&create("/other", 1)).err, 0);
@@ -149,7 +142,7 @@ fn writes_in_flight_are_limited_while_others_write() {
 #[test]
 fn connect_requests_are_rate_limited() {
     let lines = ["connectionMaxTokens=20", "connection_throttle_fill_time=3600000"];
-    let Some(ensemble) = start_standalone(&lines) else { return };
+    let ensemble = start_standalone(&lines);
 
     let mut accepted = Vec::new();
     let refused = loop {
@@ -182,7 +175,7 @@ fn throttled_requests_wait_and_are_then_answered() {
         "requestThrottleStallTime=20",
         "corral.syncDelayMs=100",
     ];
-    let Some(ensemble) = start_standalone(&lines) else { return };
+    let ensemble = start_standalone(&lines);
     let mut one = ensemble.open(1);
     let mut other = ensemble.open(1);
 
@@ -210,7 +203,7 @@ fn requests_throttled_for_too_long_are_rejected_in_order() {
         "zookeeper.throttled_op_wait_time=1",
         "corral.syncDelayMs=300",
     ];
-    let Some(ensemble) = start_standalone(&lines) else { return };
+    let ensemble = start_standalone(&lines);
     let mut client = ensemble.open(1);
 
     let ops = [
@@ -240,11 +233,7 @@ fn requests_of_a_closed_connection_are_dropped() {
         "request_throttle_stall_time=20",
         "request_stale_latency_check=true",
     ];
-    if ServerKind::under_test().is_apache() {
-        return;
-    }
-
-    let options = EnsembleOptions::members(1).with_disk_faults().with_config_line(&lines.join("\n"));
+    let options = EnsembleOptions::corral(1).with_disk_faults().with_config_line(&lines.join("\n"));
     let ensemble = Ensemble::start(&options);
 
     // The session outlasts a stall of the machine, but not the sync of its first write.
@@ -275,7 +264,7 @@ fn requests_of_a_closed_connection_are_dropped() {
 #[test]
 fn total_size_of_large_requests_is_limited() {
     let lines = ["largeRequestThreshold=1000", "largeRequestMaxBytes=5000", "corral.syncDelayMs=500"];
-    let Some(ensemble) = start_standalone(&lines) else { return };
+    let ensemble = start_standalone(&lines);
 
     let mut small = ensemble.open(1);
     let ops: Vec<Op> = (0..10).map(|number| create(&format!("/small-{number}"), 800)).collect();
@@ -315,9 +304,7 @@ fn total_size_of_large_requests_is_limited() {
 #[test]
 fn writes_of_a_busy_client_do_not_delay_other_clients() {
     // Each sync of the log takes a second.
-    let Some(ensemble) = start_standalone(&["corral.syncDelayMs=1000", "globalOutstandingLimit=150"]) else {
-        return;
-    };
+    let ensemble = start_standalone(&["corral.syncDelayMs=1000", "globalOutstandingLimit=150"]);
 
     let mut greedy = ensemble.open(1);
     let mut modest = ensemble.open(1);
@@ -336,7 +323,7 @@ fn writes_of_a_busy_client_do_not_delay_other_clients() {
 
 #[test]
 fn replies_over_jute_maxbuffer_are_sent_and_counted() {
-    let Some(ensemble) = start_standalone(&["jute.maxbuffer=4096"]) else { return };
+    let ensemble = start_standalone(&["jute.maxbuffer=4096"]);
     let mut client = ensemble.open(1);
     assert_eq!(client.call(&create("/parent", 1)).err, 0);
     for number in 0..100 {
@@ -352,7 +339,7 @@ fn replies_over_jute_maxbuffer_are_sent_and_counted() {
 
 #[test]
 fn connections_without_a_connect_request_are_closed() {
-    let Some(ensemble) = start_standalone(&[]) else { return };
+    let ensemble = start_standalone(&[]);
     let mut silent = Connection::dial(ensemble.address(1)).unwrap().into_stream();
     let mut incomplete = Connection::dial(ensemble.address(1)).unwrap().into_stream();
     incomplete.write_all(&[0, 0, 0, 45, 0]).unwrap();
@@ -368,7 +355,7 @@ fn connections_without_a_connect_request_are_closed() {
 
 #[test]
 fn unknown_configuration_keys_are_logged() {
-    let Some(ensemble) = start_standalone(&["foo=bar", "tickTmie=2000"]) else { return };
+    let ensemble = start_standalone(&["foo=bar", "tickTmie=2000"]);
     let log = ensemble.log(1);
     assert!(log.contains("foo") && log.contains("did you mean `tickTime`?"), "{log}");
 }

@@ -188,11 +188,8 @@ fn check_requests_that_add_no_data(client: &mut Connection, writer: &mut Writer)
 
 #[test]
 fn member_at_memory_limit_rejects_only_growing_writes_also_after_failover() {
-    if ServerKind::under_test().is_apache() {
-        return; // ZooKeeper runs out of memory.
-    }
-
-    let options = EnsembleOptions::members(3)
+    // ZooKeeper runs out of memory.
+    let options = EnsembleOptions::corral(3)
         .with_admin()
         .with_config_line(&format!("corral.memoryMaxMiB={}", MEMORY_MAX >> 20));
     let mut ensemble = Ensemble::start(&options);
@@ -280,13 +277,9 @@ fn member_at_memory_limit_rejects_only_growing_writes_also_after_failover() {
 
 #[test]
 fn writes_in_flight_exceed_the_memory_limit_by_one_entry_at_most() {
-    if ServerKind::under_test().is_apache() {
-        return;
-    }
-
     // Slow disks make the leader batch as many writes into an entry as it may.
     let options =
-        EnsembleOptions::members(3).with_config_line(&format!("corral.memoryMaxMiB={}", MEMORY_MAX >> 20));
+        EnsembleOptions::corral(3).with_config_line(&format!("corral.memoryMaxMiB={}", MEMORY_MAX >> 20));
     let ensemble = Ensemble::start(&options.with_config_line("corral.syncDelayMs=50"));
     let leader = ensemble.wait_for_leader();
 
@@ -320,12 +313,8 @@ fn writes_in_flight_exceed_the_memory_limit_by_one_entry_at_most() {
 
 #[test]
 fn memory_limit_of_the_leader_applies_to_all_members() {
-    if ServerKind::under_test().is_apache() {
-        return;
-    }
-
     let mut ensemble = Ensemble::start(
-        &EnsembleOptions::members(3)
+        &EnsembleOptions::corral(3)
             .with_slow_elections()
             .with_admin()
             .with_config_line("corral.memoryMaxMiB=0"),
@@ -363,12 +352,9 @@ fn memory_limit_of_the_leader_applies_to_all_members() {
 
 #[test]
 fn operator_chooses_the_error_at_a_limit() {
-    if ServerKind::under_test().is_apache() {
-        return; // ZooKeeper has no such limit.
-    }
-
+    // ZooKeeper has no such limit.
     for (line, code) in [("", SYSTEM_ERROR), ("corral.limitError=ThrottledOp", THROTTLED)] {
-        let options = EnsembleOptions::members(1).with_config_line("corral.memoryMaxMiB=1");
+        let options = EnsembleOptions::corral(1).with_config_line("corral.memoryMaxMiB=1");
         let ensemble = Ensemble::start(&options.with_config_line(line));
 
         let mut client = ensemble.open(1);

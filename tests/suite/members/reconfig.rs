@@ -124,12 +124,9 @@ fn open_as_super_user(ensemble: &Ensemble, id: usize) -> Connection {
 
 #[test]
 fn reconfig_to_unreachable_majority_is_rejected() {
-    if ServerKind::under_test().is_apache() {
-        return; // ZooKeeper accepts the change and then never has a quorum again.
-    }
-
     // The leader must not change, because a leader does not connect to its own new address.
-    let ensemble = start_first_with(3, EnsembleOptions::members(3).with_slow_elections());
+    // ZooKeeper accepts the change and then never has a quorum again.
+    let ensemble = start_first_with(3, EnsembleOptions::corral(3).with_slow_elections());
     let leader = ensemble.wait_for_leader();
     let mut client = open_as_super_user(&ensemble, leader);
     let before = config(&mut client);
@@ -221,12 +218,9 @@ fn member_that_missed_the_reconfig_of_its_port_learns_it_from_its_peers() {
 
 #[test]
 fn voter_that_a_quorum_needs_does_not_move_while_another_is_down() {
-    if ServerKind::under_test().is_apache() {
-        return; // ZooKeeper lets an empty member vote.
-    }
-
     // The moved member must not become the leader, which does not connect to its own new address.
-    let mut ensemble = start_first_with(3, EnsembleOptions::members(3).with_slow_elections());
+    // ZooKeeper lets an empty member vote.
+    let mut ensemble = start_first_with(3, EnsembleOptions::corral(3).with_slow_elections());
     ensemble.wait_until_recovered();
     ensemble.kill(ensemble.follower());
     ensemble.wait_until_serving();
@@ -242,13 +236,10 @@ fn voter_that_a_quorum_needs_does_not_move_while_another_is_down() {
 
 #[test]
 fn reconfig_that_the_leader_rejects_leaves_the_files_in_charge() {
-    if ServerKind::under_test().is_apache() {
-        return; // ZooKeeper rewrites its files when `reconfig` is enabled.
-    }
-
     // The promise does not hold if the leader changes during the request, because the next leader
     // cannot tell that this request wrote the server lines into the log.
-    let mut ensemble = start_first_with(3, EnsembleOptions::members(4).with_slow_elections());
+    // ZooKeeper rewrites its files when `reconfig` is enabled.
+    let mut ensemble = start_first_with(3, EnsembleOptions::corral(4).with_slow_elections());
     let has_vote = |id| ensemble.metric_if_serving(id, "corral_log_new") == Some(0);
     harness::wait::until("the members could vote", || (1..=3).all(has_vote).then_some(()));
     let mut client = open_as_super_user(&ensemble, 1);

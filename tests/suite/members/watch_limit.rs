@@ -14,7 +14,7 @@ const TIMEOUT_MS: i32 = 60_000;
 
 /// ZooKeeper has no such limit, so these tests always run Corral.
 fn start(limit_mib: usize) -> Ensemble {
-    let options = EnsembleOptions { server: ServerKind::Corral, ..EnsembleOptions::members(1) };
+    let options = EnsembleOptions::corral(1);
     Ensemble::start(&options.with_admin().with_config_line(&format!("corral.memoryMaxMiB={limit_mib}")))
 }
 

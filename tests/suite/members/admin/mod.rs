@@ -37,7 +37,7 @@ impl AdminEnsemble {
     /// Prepares the members without starting them.
     fn prepare(members: usize) -> Self {
         Self::prepare_with(
-            &EnsembleOptions::members(members),
+            &EnsembleOptions::corral(members),
             &format!("metricsProvider.className={PROMETHEUS}\n"),
         )
     }
@@ -125,10 +125,6 @@ fn http(address: SocketAddr, method: &str, path: &str) -> (u16, String) {
 
 #[test]
 fn every_member_lists_all_watches_and_their_home_members() {
-    if is_apache() {
-        return; // A ZooKeeper server lists the watches of its own clients only.
-    }
-
     let cluster = AdminEnsemble::start(3);
     let (mut one, first) = cluster.client(1);
     let (mut two, second) = cluster.client(2);
@@ -225,10 +221,6 @@ fn every_member_lists_all_watches_and_their_home_members() {
 
 #[test]
 fn metrics_count_armed_fired_and_replayed_watches() {
-    if is_apache() {
-        return;
-    }
-
     let cluster = AdminEnsemble::start(3);
     let (mut client, response) = cluster.client(1);
     let (mut writer, _) = cluster.client(2);
@@ -302,10 +294,6 @@ fn metrics_count_armed_fired_and_replayed_watches() {
 
 #[test]
 fn admin_server_answers_commands_and_rejects_invalid_requests() {
-    if is_apache() {
-        return;
-    }
-
     let cluster = AdminEnsemble::start(3);
     let leader = cluster.ensemble.wait_for_leader();
     for id in cluster.ensemble.ids() {
@@ -352,10 +340,6 @@ fn admin_server_answers_commands_and_rejects_invalid_requests() {
 
 #[test]
 fn member_serves_clients_when_its_admin_ports_are_taken() {
-    if is_apache() {
-        return;
-    }
-
     let mut cluster = AdminEnsemble::prepare(1);
     let _taken = cluster.ports[0].map(|address| TcpListener::bind(address).unwrap());
     cluster.ensemble.start_all();

@@ -317,16 +317,13 @@ fn key_stores_open_in_every_supported_format() {
 #[test]
 fn invalid_tls_settings_prevent_the_start_with_a_clear_error() {
     let certificates = Certificates::new();
-    if harness::ServerKind::under_test().is_apache() {
-        return; // The texts are Corral's.
-    }
-
     let good = certificates.config_lines(&certificates.file("server.pem"));
     let archive = certificates.create_pkcs12("server");
     certificates.write("empty.pem", "-----BEGIN OTHER-----\nAAAA\n-----END OTHER-----\n");
     std::fs::write(certificates.file("old.jceks"), [0xce; 4]).unwrap();
     let with = |line: String| -> Vec<String> { good.iter().cloned().chain([line]).collect() };
 
+    // The texts are Corral's.
     for (lines, expected) in [
         (vec![], "ssl.keyStore.location"),
         (
@@ -351,7 +348,7 @@ fn invalid_tls_settings_prevent_the_start_with_a_clear_error() {
         (with("ssl.ciphersuites=TLS_RSA_WITH_NULL_MD5".into()), "contains no supported cipher suite"),
         (with("ssl.clientAuth=maybe".into()), "must be `none`, `want` or `need`"),
     ] {
-        let options = EnsembleOptions::members(1).with_config_line(&lines.join("\n"));
+        let options = EnsembleOptions::corral(1).with_config_line(&lines.join("\n"));
         let mut ensemble = Ensemble::prepare(&options.with_config_line("client.portUnification=true"));
         ensemble.start_member(1);
         assert!(!ensemble.wait_for_exit(1).success(), "{lines:?}");

@@ -88,13 +88,9 @@ fn create(client: &mut Connection, path: &str, flags: i32) {
 /// member addresses of the old ensemble.
 #[test]
 fn restored_ensemble_has_all_writes_acknowledged_before_the_backup() {
-    if ServerKind::under_test().is_apache() {
-        return;
-    }
-
     let scratch = tempfile::tempdir().unwrap();
     let file = scratch.path().join("backup");
-    let mut old = AdminEnsemble::prepare(&EnsembleOptions::members(3));
+    let mut old = AdminEnsemble::prepare(&EnsembleOptions::corral(3));
     old.ensemble.start_all();
 
     // The client writes to one member and the backup comes from another, which may not have applied
@@ -122,7 +118,7 @@ fn restored_ensemble_has_all_writes_acknowledged_before_the_backup() {
     drop(old);
 
     // Restore the backup into a new ensemble, whose data directories must then be identical.
-    let mut new = AdminEnsemble::prepare(&EnsembleOptions::members(3));
+    let mut new = AdminEnsemble::prepare(&EnsembleOptions::corral(3));
     let digest = new.restore_all(&file, &[]);
     let dirs: Vec<String> = new.data_dirs().iter().map(|directory| directory.display().to_string()).collect();
     let comparison =
@@ -169,7 +165,7 @@ fn restored_ensemble_has_all_writes_acknowledged_before_the_backup() {
 
     // Members of the old ensemble may still run. A standalone server must not publish their
     // addresses, because clients connect to what they find there.
-    let mut standalone = AdminEnsemble::prepare(&EnsembleOptions::members(1));
+    let mut standalone = AdminEnsemble::prepare(&EnsembleOptions::corral(1));
     standalone.restore_all(&file, &[]);
     standalone.ensemble.start_all();
     let (mut client, _) = Connection::open(standalone.ensemble.address(1), TIMEOUT_MS);
@@ -179,14 +175,10 @@ fn restored_ensemble_has_all_writes_acknowledged_before_the_backup() {
 
 #[test]
 fn damaged_backup_is_rejected_and_the_data_is_unchanged() {
-    if ServerKind::under_test().is_apache() {
-        return;
-    }
-
     let scratch = tempfile::tempdir().unwrap();
     let file = scratch.path().join("backup");
     let damaged = scratch.path().join("damaged");
-    let mut cluster = AdminEnsemble::prepare(&EnsembleOptions::members(1));
+    let mut cluster = AdminEnsemble::prepare(&EnsembleOptions::corral(1));
     cluster.ensemble.start_all();
     let (mut client, _) = Connection::open(cluster.ensemble.address(1), TIMEOUT_MS);
     for number in 0..50 {
@@ -234,17 +226,13 @@ fn damaged_backup_is_rejected_and_the_data_is_unchanged() {
 /// readable: a new format gets a new fixture.
 #[test]
 fn backup_format_1_is_restored() {
-    if ServerKind::under_test().is_apache() {
-        return;
-    }
-
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("data/fixtures/backup-format-1");
     let checked = run_corral(&["restore", "--check", file.to_str().unwrap()]);
     assert!(checked.status.success(), "{}", output_text(&checked));
     assert_eq!(value_after(&checked, "digest"), "59da99eb161de997, verified");
     assert!(!output_text(&checked).contains("STALE"), "{}", output_text(&checked));
 
-    let mut cluster = AdminEnsemble::prepare(&EnsembleOptions::members(1));
+    let mut cluster = AdminEnsemble::prepare(&EnsembleOptions::corral(1));
     cluster.restore_all(&file, &[]);
     cluster.ensemble.start_all();
     let (mut client, _) = Connection::open(cluster.ensemble.address(1), TIMEOUT_MS);
@@ -262,15 +250,11 @@ fn backup_format_1_is_restored() {
 
 #[test]
 fn member_without_a_leader_gives_only_backups_marked_as_stale() {
-    if ServerKind::under_test().is_apache() {
-        return;
-    }
-
     let scratch = tempfile::tempdir().unwrap();
     let file = scratch.path().join("backup");
     let stale = scratch.path().join("stale");
     let mut cluster = AdminEnsemble::prepare(
-        &EnsembleOptions::members(3).with_relays().with_config_line("admin.rateLimiterIntervalInMS=0"),
+        &EnsembleOptions::corral(3).with_relays().with_config_line("admin.rateLimiterIntervalInMS=0"),
     );
     cluster.ensemble.start_all();
     let (mut client, _) = Connection::open(cluster.ensemble.address(1), TIMEOUT_MS);
@@ -355,13 +339,9 @@ fn file_names(directory: &Path) -> Vec<String> {
 
 #[test]
 fn backup_without_the_token_needs_the_login_of_an_administrator() {
-    if ServerKind::under_test().is_apache() {
-        return;
-    }
-
     let scratch = tempfile::tempdir().unwrap();
     let file = scratch.path().join("backup");
-    let options = EnsembleOptions::members(1)
+    let options = EnsembleOptions::corral(1)
         .with_config_line(SUPER_DIGEST)
         .with_config_line("admin.rateLimiterIntervalInMS=3600000");
     let mut cluster = AdminEnsemble::prepare(&options);

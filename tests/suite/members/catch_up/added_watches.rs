@@ -10,7 +10,7 @@ use super::{Client, start};
 /// Rust's `zookeeper-client` does not list its persistent watches after a reconnect.
 #[test]
 fn persistent_watch_outlives_a_kill_right_after_its_reply() {
-    let options = EnsembleOptions { server: ServerKind::Corral, ..EnsembleOptions::members(3) };
+    let options = EnsembleOptions::corral(3);
     let mut ensemble = Ensemble::start(&options);
     let mut client = Client::watching(&ensemble, 30_000, &[]);
 

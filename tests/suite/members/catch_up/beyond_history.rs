@@ -76,7 +76,7 @@ fn churn_long_paths(ensemble: &Ensemble, parent: &str, numbers: Range<usize>) {
 
 #[test]
 fn watcher_gets_its_old_deletions_from_a_snapshot_or_expires_if_they_are_forgotten() {
-    let options = EnsembleOptions { server: ServerKind::Corral, ..EnsembleOptions::members(3) };
+    let options = EnsembleOptions::corral(3);
     let options = options.with_slow_elections().with_admin().with_config_line("corral.logMaxMiB=16");
     let mut ensemble = Ensemble::start(&options.with_config_line(LINES));
     create(&ensemble, &["/app", "/app/gone", "/app/set", "/jobs"]);

@@ -37,7 +37,7 @@ fn events_before_reply(connection: &mut Connection) -> usize {
 #[test]
 fn watchers_of_a_follower_get_all_events_of_a_burst_and_of_the_end_of_a_large_session() {
     let count = harness::size(100, 1_000);
-    let options = EnsembleOptions { server: ServerKind::Corral, ..EnsembleOptions::members(3) };
+    let options = EnsembleOptions::corral(3);
     let ensemble = Ensemble::start(&options.with_slow_elections().with_config_line("maxClientCnxns=0"));
     let mut owner = ensemble.open(ensemble.wait_for_leader());
     let follower = [ensemble.address(ensemble.follower())];

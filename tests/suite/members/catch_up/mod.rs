@@ -26,7 +26,7 @@ use harness::watches::{ReconnectBehavior, Watch};
 use harness::{ConnectResponse, Connection, Ensemble, EnsembleOptions, Op, ServerKind};
 
 fn start(config_line: &str) -> Ensemble {
-    let options = EnsembleOptions { server: ServerKind::Corral, ..EnsembleOptions::members(1) };
+    let options = EnsembleOptions::corral(1);
     Ensemble::start(&options.with_config_line(config_line))
 }
 

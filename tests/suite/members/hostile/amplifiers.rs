@@ -35,11 +35,8 @@ fn check_multi_succeeded(multi: &Reply) {
 
 #[test]
 fn multi_read_with_a_huge_reply_ends_the_connection() {
-    let mut target = Target::standalone();
-    if is_apache() {
-        return; // ZooKeeper runs out of memory.
-    }
-
+    // ZooKeeper runs out of memory.
+    let mut target = Target::corral();
     let mut attacker = target.open_session();
     assert_eq!(attacker.call(&Op::create("/l", &vec![7; 1_000_000], PERSISTENT)).err, 0);
     assert_eq!(attacker.call(&Op::create("/p", b"", PERSISTENT)).err, 0);
@@ -66,11 +63,8 @@ fn multi_read_with_a_huge_reply_ends_the_connection() {
 
 #[test]
 fn repeated_checks_of_a_long_acl_do_not_block_the_member() {
-    let mut target = Target::standalone();
-    if is_apache() {
-        return; // ZooKeeper needs minutes.
-    }
-
+    // ZooKeeper needs minutes.
+    let mut target = Target::corral();
     let mut attacker = target.open_session();
     let create = Op::raw(opcode::CREATE, |out| {
         out.text("/l");
@@ -175,11 +169,8 @@ fn credentials_of_a_connection_are_limited() {
 
 #[test]
 fn acl_that_expands_to_millions_of_entries_is_rejected() {
-    let mut target = Target::standalone();
-    if is_apache() {
-        return; // ZooKeeper needs minutes.
-    }
-
+    // ZooKeeper needs minutes.
+    let mut target = Target::corral();
     let mut attacker = target.open_session();
     for n in 0..100 {
         assert_eq!(attacker.call(&Op::auth("digest", format!("user{n}:password").as_bytes())).err, 0);
@@ -205,11 +196,8 @@ fn acl_that_expands_to_millions_of_entries_is_rejected() {
 
 #[test]
 fn multi_with_many_expanding_acls_is_rejected() {
-    let mut target = Target::standalone();
-    if is_apache() {
-        return; // ZooKeeper stores all of them.
-    }
-
+    // ZooKeeper stores all of them.
+    let mut target = Target::corral();
     let mut attacker = target.open_session();
     for n in 0..100 {
         assert_eq!(attacker.call(&Op::auth("digest", format!("user{n}:password").as_bytes())).err, 0);
@@ -235,11 +223,8 @@ fn multi_with_many_expanding_acls_is_rejected() {
 
 #[test]
 fn changes_of_a_znode_with_a_long_acl_use_bounded_memory() {
-    let mut target = Target::standalone();
-    if is_apache() {
-        return; // ZooKeeper keeps no history of changes.
-    }
-
+    // ZooKeeper keeps no history of changes.
+    let mut target = Target::corral();
     let mut attacker = target.open_session();
     // Every client may write this znode, but not read it.
     let entry = |n| {
@@ -265,11 +250,8 @@ fn changes_of_a_znode_with_a_long_acl_use_bounded_memory() {
 
 #[test]
 fn repeated_quota_setup_is_throttled() {
-    let mut target = Target::standalone();
-    if is_apache() {
-        return; // ZooKeeper counts for minutes.
-    }
-
+    // ZooKeeper counts for minutes.
+    let mut target = Target::corral();
     let mut attacker = target.open_session();
     assert_eq!(attacker.call(&Op::create("/a", b"", PERSISTENT)).err, 0);
     for batch in 0..20 {
@@ -351,7 +333,8 @@ fn watches_with_long_paths_are_replicated_after_an_outage() {
 
 #[test]
 fn watches_do_not_retain_their_request_frames() {
-    let mut target = Target::standalone();
+    // ZooKeeper needs minutes.
+    let mut target = Target::corral();
     let (mut attacker, response) = Connection::open(target.address(), 60_000);
 
     // Bytes after the last field have no meaning, and must not stay in memory with the path.
@@ -361,10 +344,6 @@ fn watches_do_not_retain_their_request_frames() {
         Op { opcode: op.opcode, body: body.freeze() }
     };
     let remove = |path: &str| padded(&Op::remove_watches(path, ANY_WATCHER_TYPE));
-    if is_apache() {
-        return; // ZooKeeper needs minutes.
-    }
-
     for n in 0..250 {
         let path = format!("/absent-{n}");
         assert_eq!(attacker.call(&padded(&Op::exists(&path, true))).err, NO_NODE);

@@ -9,7 +9,7 @@ use bytes::{BufMut, BytesMut};
 use harness::codes::NO_NODE;
 use harness::connection::{ConnectRequest, PING_XID};
 use harness::op::flags::PERSISTENT;
-use harness::{EnsembleOptions, Op, is_apache};
+use harness::{EnsembleOptions, Op};
 
 use super::target::{Target, encode_connect_request, framed, read_to_end};
 use crate::opcode;
@@ -107,11 +107,8 @@ fn incomplete_frames_do_not_affect_other_clients() {
 
 #[test]
 fn announced_frame_length_allocates_no_memory() {
-    if is_apache() {
-        return; // ZooKeeper allocates the announced length and runs out of memory.
-    }
-
-    let mut target = Target::standalone();
+    // ZooKeeper allocates the announced length and runs out of memory.
+    let mut target = Target::corral();
     let prefix = u32::try_from(FRAME_BYTES_MAX).unwrap().to_be_bytes();
     // The clients announce a gigabyte in all, and send only the four bytes of each length.
     let connections: Vec<_> = (0..1_000)
@@ -151,11 +148,8 @@ fn default_jute_maxbuffer_is_exact() {
 
 #[test]
 fn configured_jute_maxbuffer_is_enforced() {
-    if is_apache() {
-        return; // ZooKeeper reads this only from a system property.
-    }
-
-    let mut target = Target::start(&EnsembleOptions::members(1).with_config_line("jute.maxbuffer=4096"));
+    // ZooKeeper reads this only from a system property.
+    let mut target = Target::start(&EnsembleOptions::corral(1).with_config_line("jute.maxbuffer=4096"));
     for (data, passes) in [(4_000, true), (4_096, false)] {
         let mut attacker = target.open_session();
         let path = format!("/data-{data}");

@@ -4,7 +4,7 @@ use bytes::BytesMut;
 use harness::codes::{BAD_ARGUMENTS, MALFORMED, NO_NODE, NO_WATCHER};
 use harness::op::flags::{PERSISTENT, SEQUENTIAL};
 use harness::watches::ANY_WATCHER_TYPE;
-use harness::{Op, Packet, is_apache};
+use harness::{Op, Packet};
 use proto::jute::write::Writer;
 
 use super::target::{Target, error_code};
@@ -119,11 +119,8 @@ fn invalid_path_is_rejected_with_the_code_of_each_operation() {
 
 #[test]
 fn path_that_is_deep_and_long_is_rejected() {
-    let mut target = Target::standalone();
-    if is_apache() {
-        return; // ZooKeeper has no such limit.
-    }
-
+    // ZooKeeper has no such limit.
+    let mut target = Target::corral();
     let mut attacker = target.open_session();
     let mut path = String::new();
     let mut levels = 0;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use harness::connection::ConnectRequest;
 use harness::ports::PortRange;
-use harness::{Ensemble, EnsembleOptions, is_apache};
+use harness::{Ensemble, EnsembleOptions};
 
 use super::target::{Target, encode_connect_request};
 
@@ -103,11 +103,7 @@ fn send(address: SocketAddr, bytes: &[u8]) -> TcpStream {
 
 #[test]
 fn invalid_input_on_the_peer_port_is_harmless() {
-    let mut target = Target::start(&EnsembleOptions::members(3));
-    if is_apache() {
-        return;
-    }
-
+    let mut target = Target::start(&EnsembleOptions::corral(3));
     let address = peer_address(&target.ensemble);
     let mut connections = Vec::new();
     for (what, bytes) in invalid_inputs() {
@@ -128,14 +124,10 @@ fn invalid_input_on_the_peer_port_is_harmless() {
 
 #[test]
 fn invalid_input_on_the_operator_ports_is_harmless() {
-    if is_apache() {
-        return;
-    }
-
     let mut port_range = PortRange::reserve().unwrap();
     let [admin, metrics] =
         [(); 2].map(|()| SocketAddr::from((Ipv4Addr::LOCALHOST, port_range.take().unwrap())));
-    let options = EnsembleOptions::members(1)
+    let options = EnsembleOptions::corral(1)
         .with_config_line("admin.enableServer=true")
         .with_config_line(&format!("admin.serverPort={}", admin.port()))
         .with_config_line(

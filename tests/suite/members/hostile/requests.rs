@@ -134,11 +134,8 @@ fn unknown_operation_has_no_effect() {
 
 #[test]
 fn internal_zookeeper_operation_closes_the_connection() {
-    let mut target = Target::standalone();
-    if is_apache() {
-        return; // ZooKeeper executes both for any client.
-    }
-
+    // ZooKeeper executes both for any client.
+    let mut target = Target::corral();
     let create_session = Op::raw(opcode::CREATE_SESSION, |out| out.int(30_000));
     let delete_container = Op::raw(opcode::DELETE_CONTAINER, |out| out.text("/x"));
     connect_and_create(&target);
@@ -187,11 +184,8 @@ fn truncated_record_is_malformed_in_every_operation() {
 
 #[test]
 fn truncated_credentials_are_malformed() {
-    let mut target = Target::standalone();
-    if is_apache() {
-        return; // ZooKeeper closes the connection without a reply.
-    }
-
+    // ZooKeeper closes the connection without a reply.
+    let mut target = Target::corral();
     let mut attacker = target.open_session();
     let complete = Op::auth("digest", b"user:password");
     for length in 0..complete.body.len() {
@@ -399,12 +393,9 @@ fn invalid_multis_are_malformed() {
 
 #[test]
 fn huge_multi_is_atomic() {
-    if is_apache() {
-        return; // ZooKeeper reads jute.maxbuffer only from a system property.
-    }
-
     let count = harness::size(10_000, 100_000);
-    let mut target = Target::start(&EnsembleOptions::members(1).with_config_line("jute.maxbuffer=16777216"));
+    // ZooKeeper reads jute.maxbuffer only from a system property.
+    let mut target = Target::start(&EnsembleOptions::corral(1).with_config_line("jute.maxbuffer=16777216"));
     let mut attacker = connect_and_create(&target);
 
     let set = Op::raw(opcode::SET_DATA, |out| {

@@ -35,6 +35,12 @@ impl Target {
         Self::start(&EnsembleOptions::members(1))
     }
 
+    /// Starts a standalone Corral, whichever server is under test.
+    #[track_caller]
+    pub(crate) fn corral() -> Self {
+        Self::start(&EnsembleOptions::corral(1))
+    }
+
     /// Starts an ensemble. Its first member is the target.
     #[track_caller]
     pub(crate) fn start(options: &EnsembleOptions) -> Self {

@@ -148,11 +148,8 @@ fn client_that_sends_no_watches_receives_the_same_events() {
 /// Checks the events of a client that moves to another member after its own has died. The watches
 /// are known either to the client alone (`sends_watches`) or to the members alone.
 fn check_reconnect(sends_watches: bool) {
-    if is_apache() {
-        return; // ZooKeeper compares znodes only, so it misses a znode that was created and deleted.
-    }
-
-    let mut ensemble = Ensemble::start_three();
+    // ZooKeeper compares znodes only, so it misses a znode that was created and deleted.
+    let mut ensemble = Ensemble::start(&EnsembleOptions::corral(3));
     let mut writer = ensemble.open(1);
     for path in ["/remade", "/family", "/kept"] {
         create(&mut writer, path, "");

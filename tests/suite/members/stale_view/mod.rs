@@ -27,7 +27,7 @@ const WAIT_MAX: Duration = Duration::from_secs(40);
 
 /// Options for members that keep their clients through an election on a busy machine.
 fn options(members: usize) -> EnsembleOptions {
-    let options = EnsembleOptions { server: ServerKind::Corral, ..EnsembleOptions::members(members) };
+    let options = EnsembleOptions::corral(members);
     options.with_config_line(&format!("minSessionTimeout={TIMEOUT_MS}"))
 }
 
