@@ -7,7 +7,6 @@
 use std::net::SocketAddr;
 
 use crate::connection::ConnectRequest;
-use crate::op::flags::PERSISTENT;
 use crate::tree::pipeline;
 use crate::watches::{ReconnectBehavior, Watch};
 use crate::{ConnectResponse, Connection, Op};
@@ -51,7 +50,7 @@ impl AbsentWatcher {
 #[track_caller]
 pub fn create(member: SocketAddr, path: &str) {
     let (mut writer, _) = Connection::open(member, 30_000);
-    assert_eq!(writer.call(&Op::create(path, b"", PERSISTENT)).err, 0, "{path}");
+    writer.create(path);
 }
 
 /// Makes `thousands` × 1,000 changes that the watcher does not watch.

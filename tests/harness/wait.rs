@@ -33,6 +33,21 @@ pub fn until<T>(condition: &str, probe: impl FnMut() -> Option<T>) -> T {
     within(TIMEOUT, probe).unwrap_or_else(|| panic!("timed out after {TIMEOUT:?} waiting until {condition}"))
 }
 
+/// Calls `probe` repeatedly until its text has all these parts, and returns that text.
+///
+/// # Panics
+/// If that takes longer than [`TIMEOUT`]. The message shows the last text.
+#[track_caller]
+pub fn for_text(parts: &[&str], mut probe: impl FnMut() -> String) -> String {
+    let mut text = String::new();
+    let found = within(TIMEOUT, || {
+        text = probe();
+        parts.iter().all(|part| text.contains(part)).then_some(())
+    });
+    assert!(found.is_some(), "{parts:?} never appeared in:\n{text}");
+    text
+}
+
 /// Calls `probe` repeatedly until it returns a value or the timeout ends. A stall of the machine
 /// does not count towards the timeout.
 pub fn within<T>(timeout: Duration, mut probe: impl FnMut() -> Option<T>) -> Option<T> {

@@ -100,7 +100,7 @@ struct SmallDisk {
 impl SmallDisk {
     /// Mounts an empty disk as the data directory of a member that was never started.
     fn mount(ensemble: &Ensemble, member: usize) -> Self {
-        let data = ensemble.directory(member).join("data");
+        let data = ensemble.data_dir(member);
         let id = fs::read(data.join("myid")).unwrap();
         let size = format!("size={DISK_BYTES}");
         let status = Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(&data).status();
@@ -277,7 +277,7 @@ fn rejected_writes_take_no_disk_space() {
     let (mut client, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
     let data = [7; 100_000];
     assert_eq!(client.call(&Op::create("/large", &data, PERSISTENT)).err, 0);
-    assert_eq!(client.call(&Op::create("/small", b"", PERSISTENT)).err, 0);
+    client.create("/small");
 
     disks.iter().for_each(|disk| disk.fill(RESERVE_BYTES as i64 / 2));
     ensemble.ids().for_each(|id| ensemble.wait_for_metric(id, "corral_disk_low", 1));
@@ -315,7 +315,7 @@ fn rejected_writes_take_no_disk_space() {
 
 fn member_starts_on_a_full_disk() {
     let (mut ensemble, disks) = start(&[]);
-    assert_eq!(ensemble.open(1).call(&Op::create("/a", b"", PERSISTENT)).err, 0);
+    ensemble.open(1).create("/a");
 
     ensemble.kill_all();
     disks.iter().for_each(|disk| disk.fill(0));

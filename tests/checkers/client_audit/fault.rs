@@ -51,7 +51,7 @@ impl Fault {
             Self::RollingRestart => {
                 for member in ensemble.ids() {
                     ensemble.stop(member);
-                    restart(ensemble, member);
+                    ensemble.start_and_wait(member);
                     sleep(pause);
                 }
                 return at_worst();
@@ -81,12 +81,7 @@ impl Fault {
         relays.iter().for_each(Relay::reset_stalled);
         signal_all(Signal::CONT);
         if ensemble.pid(member).is_none() {
-            restart(ensemble, member);
+            ensemble.start_and_wait(member);
         }
     }
-}
-
-fn restart(ensemble: &mut Ensemble, member: usize) {
-    ensemble.start_member(member);
-    ensemble.wait_until_serving();
 }

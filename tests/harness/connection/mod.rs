@@ -19,10 +19,10 @@ pub use messages::{
     decode_connect_response, decode_packet, encode_connect_request, encode_request, read_stat,
 };
 pub use pending_connect::PendingConnect;
-use proto::jute::frame;
 pub use protocol::ClientProtocol;
 
 use crate::Op;
+use crate::op::flags::PERSISTENT;
 use crate::options::{SLOW_TICK_MS, has_slow_timers};
 
 /// Timeout for opening a connection.
@@ -222,6 +222,41 @@ impl Connection {
         reply
     }
 
+    /// Like [`Self::call`], but returns `None` if the connection ends first.
+    ///
+    /// # Panics
+    /// If an event comes, or nothing.
+    #[track_caller]
+    pub fn try_call(&mut self, op: &Op) -> Option<Reply> {
+        self.send(op).ok()?;
+        self.reply_or_disconnect()
+    }
+
+    /// Sends a request that must succeed, and returns its reply.
+    ///
+    /// # Panics
+    /// As [`Self::call`], and if the request fails.
+    #[track_caller]
+    pub fn succeed(&mut self, op: &Op) -> Reply {
+        let reply = self.call(op);
+        assert!(!reply.is_failure(op), "{:.300} failed: {:.300}", format!("{op:?}"), format!("{reply:?}"));
+        reply
+    }
+
+    /// Sends one request after the other. Each must [succeed](Self::succeed).
+    #[track_caller]
+    pub fn succeed_all(&mut self, ops: impl IntoIterator<Item = Op>) {
+        for op in ops {
+            self.succeed(&op);
+        }
+    }
+
+    /// Creates an empty, persistent znode, which must [succeed](Self::succeed).
+    #[track_caller]
+    pub fn create(&mut self, path: &str) -> Reply {
+        self.succeed(&Op::create(path, b"", PERSISTENT))
+    }
+
     /// Sends a request. Returns the type and path of each event before its reply, and the reply.
     ///
     /// # Panics
@@ -246,8 +281,20 @@ impl Connection {
     pub fn expect_reply(&mut self) -> Reply {
         match self.receive() {
             Ok(Packet::Reply(reply)) => reply,
-            Ok(event) => panic!("expected a reply, received {event:?}"),
-            Err(error) => panic!("expected a reply, the connection failed: {error}"),
+            other => panic!("expected a reply, received {other:?}"),
+        }
+    }
+
+    /// Reads the next reply. Returns `None` if the connection ends first.
+    ///
+    /// # Panics
+    /// If an event comes, or nothing.
+    #[track_caller]
+    pub fn reply_or_disconnect(&mut self) -> Option<Reply> {
+        match self.receive() {
+            Ok(Packet::Reply(reply)) => Some(reply),
+            Err(error) if error.kind() != ErrorKind::TimedOut => None,
+            other => panic!("expected a reply or a disconnect, received {other:?}"),
         }
     }
 
@@ -270,10 +317,7 @@ impl Connection {
     /// If the member sends a message first, or does not close the connection.
     #[track_caller]
     pub fn expect_disconnect(&mut self) {
-        match self.receive() {
-            Err(error) if error.kind() != ErrorKind::TimedOut => {}
-            other => panic!("expected the member to close the connection, received {other:?}"),
-        }
+        assert_eq!(self.reply_or_disconnect(), None, "expected the member to close the connection");
     }
 
     /// Closes the sending side and waits until the member closes the connection.
@@ -294,12 +338,6 @@ impl Connection {
     /// If the connection is broken.
     pub fn close_write(&self) -> io::Result<()> {
         self.stream.shutdown(Shutdown::Write)
-    }
-
-    /// Whether the next message can be taken without reading the socket.
-    pub fn has_whole_frame(&self) -> bool {
-        frame::next_length(&self.protocol.received)
-            .is_some_and(|length| self.protocol.received.len() >= 4 + length)
     }
 
     /// Reads the next frame. The errors are those of [`Self::receive`].

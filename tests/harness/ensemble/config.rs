@@ -21,6 +21,14 @@ impl Ensemble {
         fs::write(self.directory(id).join("zoo.cfg"), text).expect("a member's zoo.cfg can be written");
     }
 
+    /// Replaces a text in a member's `zoo.cfg`, which must contain it.
+    #[track_caller]
+    pub fn edit_config(&self, id: usize, old: &str, new: &str) {
+        let config = self.config(id);
+        assert!(config.contains(old), "no `{old}` in:\n{config}");
+        self.set_config(id, &config.replace(old, new));
+    }
+
     /// Appends a line to a member's `zoo.cfg`.
     pub fn append_config_line(&self, id: usize, line: &str) {
         self.set_config(id, &format!("{}\n{line}\n", self.config(id).trim_end()));

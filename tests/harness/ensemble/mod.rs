@@ -30,6 +30,7 @@ use tempfile::TempDir;
 pub use metrics::parse_metric;
 pub use names::Lookup;
 
+use crate::connection::{ConnectRequest, ConnectResponse};
 use crate::ports::PortRange;
 pub use crate::probes::{accepts_sessions, four_letter};
 use crate::relay::Relay;
@@ -188,6 +189,15 @@ impl Ensemble {
         Connection::open(self.address(id), 60_000).0
     }
 
+    /// Resumes a session at a member, for a client that has seen `last_zxid`.
+    #[track_caller]
+    pub fn reattach(&self, id: usize, session: &ConnectResponse, last_zxid: i64) -> Connection {
+        let (connection, response) =
+            Connection::connect(self.address(id), &ConnectRequest::resume(session, last_zxid));
+        assert_eq!(response.session, session.session, "the session has expired");
+        connection
+    }
+
     /// The client addresses as a ZooKeeper connect string.
     pub fn connect_string(&self) -> String {
         let addresses: Vec<String> = self.addresses().iter().map(ToString::to_string).collect();
@@ -202,6 +212,11 @@ impl Ensemble {
     /// Directory of a member. It contains `zoo.cfg`, `log` and `data`.
     pub fn directory(&self, id: usize) -> PathBuf {
         self.members[id - 1].directory.clone()
+    }
+
+    /// The `dataDir` of a member.
+    pub fn data_dir(&self, id: usize) -> PathBuf {
+        self.directory(id).join("data")
     }
 
     /// Keeps the members' files after the ensemble is dropped, and returns their directory.
@@ -230,6 +245,26 @@ impl Ensemble {
         let log = member.directory.join("log");
         let child = self.server.spawn(member.binary.as_deref(), &zoo_cfg, &log, &self.flags, &self.preload);
         member.child = Some(child.unwrap_or_else(|error| panic!("start member {id}: {error:#}")));
+    }
+
+    /// Starts a stopped member, and [waits until the ensemble serves](Self::wait_until_serving).
+    #[track_caller]
+    pub fn start_and_wait(&mut self, id: usize) {
+        self.start_member(id);
+        self.wait_until_serving();
+    }
+
+    /// Starts a member that must exit with an error, and with all these parts in its last log line.
+    #[track_caller]
+    pub fn assert_start_fails(&mut self, id: usize, parts: &[&str]) {
+        self.start_member(id);
+        assert_eq!(self.wait_for_exit(id).code(), Some(1), "exit code of member {id}");
+        let log = self.log(id);
+        let last = log.lines().last().unwrap_or_default();
+        assert!(
+            parts.iter().all(|part| last.contains(part)),
+            "{parts:?} are not in the last line of:\n{log}"
+        );
     }
 
     /// Kills a member (SIGKILL) and waits until the process is gone.

@@ -144,8 +144,7 @@ fn inject(ensemble: &mut Ensemble, fault: Fault, victim: usize) -> usize {
         Fault::RollingRestart => {
             for id in ensemble.ids() {
                 ensemble.stop(id);
-                ensemble.start_member(id);
-                ensemble.wait_until_serving();
+                ensemble.start_and_wait(id);
             }
         }
         Fault::WrapRings => {

@@ -11,6 +11,8 @@ use harness::{
     Connection, Ensemble, EnsembleOptions, Op, ServerKind, corral_command, output_text, run_corral, wait,
 };
 
+use crate::copies::copy;
+
 /// Longer than any fault of these tests.
 const TIMEOUT_MS: i32 = 30_000;
 
@@ -23,11 +25,7 @@ fn compare_dirs(directories: &[PathBuf]) -> Output {
 }
 
 fn data_dirs(ensemble: &Ensemble) -> Vec<PathBuf> {
-    ensemble.ids().map(|id| ensemble.directory(id).join("data")).collect()
-}
-
-fn copy(from: &Path, to: &Path) {
-    run_successfully(Command::new("cp").arg("-rT").args([from, to]));
+    ensemble.ids().map(|id| ensemble.data_dir(id)).collect()
 }
 
 #[test]
@@ -102,7 +100,7 @@ fn members_with_wrong_clocks_are_compared() {
 fn killed_members_are_compared_after_replaying_their_logs() {
     let mut ensemble = Ensemble::start(&EnsembleOptions::corral(3));
     let leader = ensemble.wait_for_leader();
-    let (mut client, _) = Connection::open(ensemble.address(leader), TIMEOUT_MS);
+    let mut client = ensemble.open(leader);
     for number in 0..50 {
         assert_eq!(client.call(&Op::create(&format!("/n-{number}"), b"x", PERSISTENT)).err, 0);
     }
@@ -132,21 +130,19 @@ fn killed_members_are_compared_after_replaying_their_logs() {
 fn first_difference_between_members_is_described() {
     // Two copies of the same data continue independently, so their logs diverge.
     let mut ensemble = Ensemble::start(&EnsembleOptions::corral(1));
-    let (mut client, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
-    assert_eq!(client.call(&Op::create("/common", b"", PERSISTENT)).err, 0);
+    let mut client = ensemble.open(1);
+    client.create("/common");
     drop(client);
     ensemble.stop(1);
 
-    let directory = ensemble.directory(1).join("data");
+    let directory = ensemble.data_dir(1);
     let copies = ["one", "other"].map(|copy_dir| ensemble.directory(1).join(copy_dir));
     let before = ensemble.directory(1).join("before");
     copy(&directory, &before);
     for copy_dir in &copies {
-        fs::remove_dir_all(&directory).unwrap();
         copy(&before, &directory);
-        ensemble.start_member(1);
-        ensemble.wait_until_serving();
-        let (mut client, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
+        ensemble.start_and_wait(1);
+        let mut client = ensemble.open(1);
         let data = copy_dir.to_string_lossy().into_owned();
         assert_eq!(client.call(&Op::create("/changed", data.as_bytes(), PERSISTENT)).err, 0);
         drop(client);

@@ -109,7 +109,7 @@ fn check_requests_are_applied_once(fault: &Fault) {
     }
 
     let (mut first, _) = Connection::open(survivors[0], TIMEOUT_MS);
-    assert_eq!(first.call(&Op::create("/requests", b"", PERSISTENT)).err, 0);
+    first.create("/requests");
 
     let clients = members.len() * CLIENTS;
     let pipelines: Vec<Pipeline> = (0..clients)
@@ -195,7 +195,7 @@ impl Pipeline {
         let replies = Arc::new(AtomicUsize::new(0));
         let reply_counter = Arc::clone(&replies);
         let (mut connection, _) = Connection::open(member, TIMEOUT_MS);
-        assert_eq!(connection.call(&Op::create(&counter_path(number), b"", PERSISTENT)).err, 0);
+        connection.create(&counter_path(number));
 
         let thread = std::thread::spawn(move || {
             let mut created = Vec::new();
@@ -262,7 +262,7 @@ fn abandoned_reconnect_does_not_take_the_session_from_its_connection() {
     let (mut client, response) = Connection::open(ensemble.address(frozen), TIMEOUT_MS);
     // The writes of this client follow the connect request on the same stream to the leader.
     let (mut witness, _) = Connection::open(ensemble.address(remaining), TIMEOUT_MS);
-    assert_eq!(witness.call(&Op::create("/requests", b"", PERSISTENT)).err, 0);
+    witness.create("/requests");
 
     // For a moment the remaining member still considers the dead leader alive. Requests sent there
     // get no answer.
@@ -296,7 +296,7 @@ fn reads_continue_and_writes_wait_without_a_leader() {
     const LONG_TIMEOUT_MS: i32 = 40_000;
     let (mut reader, _) = Connection::open(ensemble.address(remaining), LONG_TIMEOUT_MS);
     let (mut writer, _) = Connection::open(ensemble.address(remaining), LONG_TIMEOUT_MS);
-    assert_eq!(writer.call(&Op::create("/requests", b"", PERSISTENT)).err, 0);
+    writer.create("/requests");
 
     ensemble.pause(frozen);
     ensemble.kill(leader);
@@ -362,8 +362,7 @@ fn session_is_closed_when_its_client_does_not_wait_for_the_reply() {
         // One write, so that everything is sent before the socket is closed while replies are still
         // in flight.
         let ops = [vec![Op::get_data("/large", false); 20], vec![Op::close_session()]].concat();
-        let requests: Vec<u8> = (2..).zip(&ops).flat_map(|(xid, op)| encode_request(xid, op)).collect();
-        client.write(&requests).unwrap();
+        client.send_at_once(ops);
         drop(client);
 
         let is_gone = || (other.call(&Op::exists(&path, false)).err != 0).then_some(());
@@ -380,8 +379,7 @@ fn session_is_closed_when_its_client_disconnects_while_a_read_waits_for_a_write(
     assert_eq!(client.call(&Op::create("/gone", b"", EPHEMERAL)).err, 0);
 
     let ops = [Op::set_data("/gone", b"", -1), Op::get_data("/gone", false), Op::close_session()];
-    let requests: Vec<u8> = (2..).zip(&ops).flat_map(|(xid, op)| encode_request(xid, op)).collect();
-    client.write(&requests).unwrap();
+    client.send_at_once(ops);
     // No reply is unread, so the member sees the end of the stream and no error.
     drop(client);
 

@@ -42,16 +42,14 @@ fn killed_members_lose_no_acknowledged_write() {
     let leader = ensemble.wait_for_leader();
     ensemble.kill(leader);
     load.wait_for_progress(WRITES_PER_PHASE);
-    ensemble.start_member(leader);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(leader);
     check(&ensemble, &load, "a leader crash");
     load.wait_for_progress(WRITES_PER_PHASE);
 
     let follower = ensemble.follower();
     ensemble.kill(follower);
     load.wait_for_progress(WRITES_PER_PHASE);
-    ensemble.start_member(follower);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(follower);
     check(&ensemble, &load, "a follower crash");
     load.wait_for_progress(WRITES_PER_PHASE);
 
@@ -144,8 +142,7 @@ fn election_waits_for_the_vote_of_a_member_with_a_slow_disk() {
     ensemble.stop(slow);
     // Longer than a member with a fast disk takes to store its own vote.
     ensemble.append_config_line(slow, "corral.syncDelayMs=200");
-    ensemble.start_member(slow);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(slow);
 
     let leader = ensemble.wait_for_leader();
     let load = Load::start(&ensemble.addresses(), SESSIONS);
@@ -155,8 +152,7 @@ fn election_waits_for_the_vote_of_a_member_with_a_slow_disk() {
     ensemble.kill(stopped);
     load.wait_for_progress(WRITES_PER_PHASE / 10);
 
-    ensemble.start_member(stopped);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(stopped);
     check(&ensemble, &load, "an election that needed the vote of the slow member");
 }
 
@@ -168,7 +164,7 @@ fn two_of_three_members_serve_and_one_does_not() {
     let (mut client, response) = Connection::open(ensemble.address(leader), 20_000);
 
     ensemble.kill(others[0]);
-    assert_eq!(client.call(&Op::create("/by-two", b"", PERSISTENT)).err, 0);
+    client.create("/by-two");
 
     ensemble.kill(others[1]);
     // This write is never acknowledged: the connection ends, and new connections are rejected.

@@ -38,10 +38,10 @@ fn leader_shows_a_write_that_a_follower_has_answered_first() {
     let [mut reader, mut other] = [leader; 2].map(|id| open(&ensemble, id));
     let mut writer = open(&ensemble, ensemble.follower());
     // With its reply, the follower asks for announcements.
-    assert_eq!(reader.call(&Op::create("/first", b"", PERSISTENT)).err, 0);
+    reader.create("/first");
 
     ensemble.hold_replies(leader);
-    assert_eq!(writer.call(&Op::create("/written", b"", PERSISTENT)).err, 0);
+    writer.create("/written");
     send_and_see_it_wait(&ensemble, leader, &mut reader, &Op::exists("/written", false));
     assert_eq!(other.call(&Op::exists("/other", false)).err, NO_NODE);
 
@@ -59,7 +59,7 @@ fn follower_that_is_cut_off_answers_a_read_only_without_the_key() {
         let read = Op::exists("/written", false);
 
         ensemble.isolate(follower);
-        assert_eq!(writer.call(&Op::create("/written", b"", PERSISTENT)).err, 0);
+        writer.create("/written");
         if !has_key {
             assert_eq!(reader.call(&read).err, NO_NODE);
             continue;

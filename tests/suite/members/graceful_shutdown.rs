@@ -2,8 +2,7 @@
 
 use harness::EnsembleOptions;
 use harness::load_check::check_load;
-use harness::op::flags::PERSISTENT;
-use harness::{Connection, Ensemble, Load, Op, Packet, ServerKind};
+use harness::{Connection, Ensemble, Load, Op, Packet};
 
 use crate::watched_load::under_load;
 
@@ -54,7 +53,7 @@ fn stopping_member_answers_requests_in_flight() {
     let address = ensemble.address(leader);
     let (mut idle, _) = Connection::open(address, TIMEOUT_MS);
     let (mut busy, _) = Connection::open(address, TIMEOUT_MS);
-    assert_eq!(busy.call(&Op::create("/writes", b"", PERSISTENT)).err, 0);
+    busy.create("/writes");
 
     let mut sent = Vec::new();
     for request in 0..requests {

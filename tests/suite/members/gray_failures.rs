@@ -36,12 +36,7 @@ fn write_through(ensemble: &Ensemble, members: &[usize]) {
 /// Waits until a command against this member prints this text.
 #[track_caller]
 fn wait_for_text(ensemble: &Ensemble, id: usize, command: &[&str], text: &str) {
-    let mut last = String::new();
-    let found = wait::within(wait::TIMEOUT / 2, || {
-        last = ensemble.ask(id, command).to_string();
-        last.contains(text).then_some(())
-    });
-    assert!(found.is_some(), "{command:?} never said `{text}`: {last}");
+    wait::for_text(&[text], || ensemble.ask(id, command).to_string());
 }
 
 /// Waits until `corral health` mentions the disk, and succeeds or fails as `passes` says.

@@ -219,8 +219,7 @@ fn keepers_writes_survive_a_kill_and_their_missed_events_reach_a_client_of_the_o
     ensemble.kill_all();
     ensemble.start_all();
 
-    let (mut watcher, _) =
-        Connection::connect(ensemble.address(leader), &ConnectRequest::resume(&session, seen));
+    let mut watcher = ensemble.reattach(leader, &session, seen);
     let (events, reply) = watcher.call_with_events(&Op::exists("/kept", false));
     let expected = [(CREATED, "/a"), (CREATED, "/a/b"), (DELETED, "/a/b"), (DELETED, "/a")];
     assert_eq!((events, reply.err), (expected.map(|(kind, path)| (kind, path.to_owned())).to_vec(), 0));

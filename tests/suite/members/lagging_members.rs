@@ -65,8 +65,7 @@ fn receives_snapshot_after_downtime(options: &EnsembleOptions, is_long: bool) ->
         });
     }
 
-    ensemble.start_member(stopped);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(stopped);
     load.wait_for_progress(WRITES_PER_PHASE);
 
     let records = load.pause();
@@ -190,13 +189,13 @@ fn slow_member_does_not_make_the_logs_of_others_grow_without_limit() {
 
     // The slow member gets in sync and stays so.
     let (mut client, _) = Connection::open(ensemble.address(leader), TIMEOUT_MS);
-    assert_eq!(client.call(&Op::create("/after", b"", PERSISTENT)).err, 0);
+    client.create("/after");
     let reads: Vec<Op> =
         (0..WRITERS).map(|writer| Op::get_data(&format!("/large-{writer}"), false)).collect();
     let replies = wait::until("the slow member was in sync", || {
         let mut client = try_open(ensemble.address(slow))?;
-        try_call(&mut client, &Op::get_data("/after", false)).filter(|reply| reply.err == 0)?;
-        reads.iter().map(|read| try_call(&mut client, read)).collect::<Option<Vec<Reply>>>()
+        client.try_call(&Op::get_data("/after", false)).filter(|reply| reply.err == 0)?;
+        reads.iter().map(|read| client.try_call(read)).collect::<Option<Vec<Reply>>>()
     });
 
     assert_eq!(ensemble.wait_for_leader(), leader, "the leader changed");
@@ -215,18 +214,11 @@ fn try_open(member: SocketAddr) -> Option<Connection> {
     connected.ok().map(|(client, _)| client)
 }
 
-/// Sends a request to the slow member. Returns `None` if the member disconnects instead.
-fn try_call(client: &mut Connection, op: &Op) -> Option<Reply> {
-    client.send(op).ok()?;
-    let Packet::Reply(reply) = client.receive().ok()? else { return None };
-    Some(reply)
-}
-
 /// Writes random data until `stop` is set.
 fn write_until_stopped(member: SocketAddr, writer: usize, stop: &AtomicBool, written: &AtomicU64) {
     let (mut client, _) = Connection::open(member, TIMEOUT_MS);
     let path = format!("/large-{writer}");
-    assert_eq!(client.call(&Op::create(&path, b"", PERSISTENT)).err, 0);
+    client.create(&path);
 
     let mut random = fastrand::Rng::with_seed(writer as u64);
     let mut data: Vec<u8> = std::iter::repeat_with(|| random.u8(..)).take(WRITE_BYTES).collect();

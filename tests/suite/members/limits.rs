@@ -30,15 +30,6 @@ fn create(path: &str, bytes: usize) -> Op {
     Op::create(path, &vec![7; bytes], PERSISTENT)
 }
 
-/// Sends all requests in one write, with xids from 1.
-fn send_at_once(connection: &mut Connection, ops: &[Op]) {
-    let mut all = BytesMut::new();
-    for (xid, op) in (1..).zip(ops) {
-        op.put(&mut all, xid);
-    }
-    connection.write(&all).unwrap();
-}
-
 #[test]
 fn connections_over_the_limit_are_rejected() {
     for key in ["maxClientCnxns", "maxCnxns"] {
@@ -88,8 +79,7 @@ fn clients_leave_file_descriptors_to_the_log_and_the_state() {
     fs::write(&limited, format!("#!/bin/sh\nulimit -n 1024\nexec '{}' \"$@\"\n", corral.display())).unwrap();
     fs::set_permissions(&limited, Permissions::from_mode(0o755)).unwrap();
     ensemble.set_binary(1, Some(limited));
-    ensemble.start_member(1);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(1);
 
     // The test process itself needs more than that.
     let files = getrlimit(Resource::Nofile);
@@ -126,7 +116,7 @@ fn writes_in_flight_are_limited_while_others_write() {
     let fsyncs_before = ensemble.metric(1, "cnt_fsynctime");
 
     let ops: Vec<Op> = (0..60).map(|number| create(&format!("/pipelined-{number}"), 1)).collect();
-    send_at_once(&mut pipelined, &ops);
+    pipelined.send_at_once(ops);
     assert_eq!(other.call(&Op::exists("/", false)).err, 0);
     for xid in 1..=60 {
         let reply = pipelined.expect_reply();
@@ -180,8 +170,8 @@ fn throttled_requests_wait_and_are_then_answered() {
     let mut other = ensemble.open(1);
 
     let ops = |name: &str| (0..5).map(|number| create(&format!("/{name}-{number}"), 1)).collect::<Vec<_>>();
-    send_at_once(&mut one, &ops("one"));
-    send_at_once(&mut other, &ops("other"));
+    one.send_at_once(ops("one"));
+    other.send_at_once(ops("other"));
 
     for connection in [&mut one, &mut other] {
         for xid in 1..=5 {
@@ -216,8 +206,7 @@ fn requests_throttled_for_too_long_are_rejected_in_order() {
         Op::set_watches(0, [&[], &["/awaited"], &[]]),
     ];
 
-    send_at_once(&mut client, &ops);
-    let errors: Vec<i32> = (0..ops.len()).map(|_| client.expect_reply().err).collect();
+    let errors: Vec<i32> = client.send_at_once(ops).map(|_| client.expect_reply().err).collect();
     assert_eq!(errors, [0, THROTTLED, THROTTLED, THROTTLED, 0, 0, 0]);
 
     assert_eq!(client.call(&Op::exists("/done", false)).err, 0);
@@ -239,7 +228,7 @@ fn requests_of_a_closed_connection_are_dropped() {
     // The session outlasts a stall of the machine, but not the sync of its first write.
     let (mut client, _) = Connection::open(ensemble.address(1), 7_000);
     ensemble.set_disk_fault(1, Some((DiskFault::SlowSync(Duration::from_millis(7_500)), "/data/")));
-    send_at_once(&mut client, &[create("/first", 1), create("/stale", 1), create("/next", 1)]);
+    client.send_at_once([create("/first", 1), create("/stale", 1), create("/next", 1)]);
 
     // Pings keep the session alive, or the connection would be closed for its silence. It is closed
     // in any case, and the requests that waited are not executed.
@@ -268,7 +257,7 @@ fn total_size_of_large_requests_is_limited() {
 
     let mut small = ensemble.open(1);
     let ops: Vec<Op> = (0..10).map(|number| create(&format!("/small-{number}"), 800)).collect();
-    send_at_once(&mut small, &ops);
+    small.send_at_once(ops);
     assert!((0..10).all(|_| small.expect_reply().err == 0), "requests below the threshold must not count");
 
     let mut greedy = ensemble.open(1);
@@ -284,9 +273,9 @@ fn total_size_of_large_requests_is_limited() {
     // The first two are in flight for only one fsync. A stalled test misses that and tries again.
     // The result is the error with which the third client's connection ends.
     let end = wait::until("a third large request was rejected", || {
-        send_at_once(&mut one, &[large(), large()]);
+        one.send_at_once([large(), large()]);
         let third = wait::within(Duration::from_secs(5), are_two_in_flight).map(|()| {
-            send_at_once(&mut other, &[large()]);
+            other.send_at_once([large()]);
             other.receive()
         });
         assert_eq!([one.expect_reply().err, one.expect_reply().err], [0, 0]);
@@ -311,7 +300,7 @@ fn writes_of_a_busy_client_do_not_delay_other_clients() {
     assert_eq!(modest.call(&create("/modest", 1)).err, 0);
 
     let ops: Vec<Op> = (0..1_000).map(|number| create(&format!("/greedy-{number}"), 1)).collect();
-    send_at_once(&mut greedy, &ops);
+    greedy.send_at_once(ops);
     let first = greedy.expect_reply();
     let between = modest.call(&create("/modest/between", 1));
     assert_eq!([first.err, between.err], [0, 0]);

@@ -113,18 +113,11 @@ fn with_session<T>(ensemble: &Ensemble, member: usize, run: impl FnOnce(&mut Con
     result
 }
 
-/// Returns a metric once the member serves. A member under load may lose its leader for a moment.
-#[track_caller]
-fn metric(ensemble: &Ensemble, id: usize, name: &str) -> i64 {
-    wait::until(&format!("member {id} served clients"), || ensemble.metric_if_serving(id, name))
-}
-
 /// Returns the size of the state once all members report the same.
 #[track_caller]
 fn state_bytes(ensemble: &Ensemble) -> i64 {
     wait::until("all members reported the same state size", || {
-        let all: BTreeSet<i64> =
-            ensemble.ids().map(|id| metric(ensemble, id, "corral_world_bytes")).collect();
+        let all: BTreeSet<i64> = ensemble.ids().map(|id| ensemble.metric(id, "corral_world_bytes")).collect();
         all.first().copied().filter(|_| all.len() == 1)
     })
 }
@@ -212,8 +205,8 @@ fn member_at_memory_limit_rejects_only_growing_writes_also_after_failover() {
     assert!((MEMORY_MAX + 1..bytes_max).contains(&bytes), "the state takes {bytes} bytes");
 
     for id in ensemble.ids() {
-        assert_eq!(metric(&ensemble, id, "corral_world_bytes_max"), MEMORY_MAX);
-        let rejected = metric(&ensemble, id, "corral_writes_refused_full");
+        assert_eq!(ensemble.metric(id, "corral_world_bytes_max"), MEMORY_MAX);
+        let rejected = ensemble.metric(id, "corral_writes_refused_full");
         assert!(rejected >= 3 * WRITERS as i64, "member {id} counts {rejected} rejected writes");
         let log = ensemble.log(id);
         assert!(
@@ -245,8 +238,7 @@ fn member_at_memory_limit_rejects_only_growing_writes_also_after_failover() {
         ensemble.kill(leader);
         wait::until("another member led", || ensemble.leader());
         wait_for_rejections("the new leader rejected some writes");
-        ensemble.start_member(leader);
-        ensemble.wait_until_serving();
+        ensemble.start_and_wait(leader);
         wait_for_rejections("some writes were rejected after the restart");
     });
 
@@ -339,11 +331,10 @@ fn memory_limit_of_the_leader_applies_to_all_members() {
     // The new leader's limit applies.
     ensemble.kill(leader);
     let other = wait::until("another member led", || ensemble.leader());
-    assert_eq!(metric(&ensemble, other, "corral_world_bytes_max"), 1 << 20);
+    assert_eq!(ensemble.metric(other, "corral_world_bytes_max"), 1 << 20);
     writer.fill();
 
-    ensemble.start_member(leader);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(leader);
     writer.delete();
     check(&ensemble, &[writer]);
     state_bytes(&ensemble);

@@ -185,12 +185,11 @@ fn member_without_quorum_serves_reads_until_there_is_a_leader() {
 
     let (mut reconnected, response) = Connection::connect(ensemble.address(id), &read_only_request());
     assert_eq!(response.read_only, Some(false));
-    assert_eq!(reconnected.call(&Op::create("/b", b"", PERSISTENT)).err, 0);
+    reconnected.create("/b");
 
     // The replicated session from before is still valid.
     if !is_apache {
-        let (mut resumed, _) =
-            Connection::connect(ensemble.address(id), &ConnectRequest::resume(&global, seen));
+        let mut resumed = ensemble.reattach(id, &global, seen);
         assert_eq!(resumed.call(&Op::get_data("/a", false)).data().0.unwrap(), "y");
     }
 }

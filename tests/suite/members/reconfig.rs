@@ -62,21 +62,21 @@ fn config(client: &mut Connection) -> String {
 #[test]
 fn reconfig_is_rejected_when_disabled() {
     let ensemble = Ensemble::start_three();
-    let (mut client, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
+    let mut client = ensemble.open(1);
     assert_eq!(client.call(&leave("3").to_op()).err, RECONFIG_DISABLED);
 }
 
 #[test]
 fn standalone_server_does_not_support_reconfig() {
     let ensemble = Ensemble::start(&EnsembleOptions::members(1).with_config_line("reconfigEnabled=true"));
-    let (mut client, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
+    let mut client = ensemble.open(1);
     assert_eq!(client.call(&leave("3").to_op()).err, UNIMPLEMENTED);
 }
 
 #[test]
 fn invalid_reconfig_is_rejected_without_effect() {
     let ensemble = Ensemble::start(&EnsembleOptions::members(3).with_config_line("reconfigEnabled=true"));
-    let (mut client, _) = Connection::open(ensemble.address(2), TIMEOUT_MS);
+    let mut client = ensemble.open(2);
     harness::wait::until("the member list was published", || (!config(&mut client).is_empty()).then_some(()));
     let before = config(&mut client);
     let (_, version) = before.rsplit_once("\nversion=").unwrap();
@@ -116,7 +116,7 @@ const SUPER_DIGEST: &str = "DigestAuthenticationProvider.superDigest=super:lK75j
 
 /// Opens a session that may reconfigure, and waits until the member list is published.
 fn open_as_super_user(ensemble: &Ensemble, id: usize) -> Connection {
-    let (mut client, _) = Connection::open(ensemble.address(id), TIMEOUT_MS);
+    let mut client = ensemble.open(id);
     assert_eq!(client.call(&Op::auth("digest", b"super:secret")).err, 0);
     harness::wait::until("the member list was published", || (!config(&mut client).is_empty()).then_some(()));
     client
@@ -142,11 +142,11 @@ fn reconfig_to_unreachable_majority_is_rejected() {
 
     assert_eq!(client.call(&join(&lines.join(",")).to_op()).err, NEW_CONFIG_NO_QUORUM);
     assert_eq!(config(&mut client), before);
-    assert_eq!(client.call(&Op::create("/after", b"", PERSISTENT)).err, 0);
+    client.create("/after");
 
     // A single member may move to any address, as the others are a majority.
     assert_eq!(client.call(&join(&lines[0]).to_op()).err, 0);
-    assert_eq!(client.call(&Op::create("/after/that", b"", PERSISTENT)).err, 0);
+    client.create("/after/that");
 }
 
 #[test]
@@ -198,8 +198,7 @@ fn running_member_listens_on_the_port_that_a_reconfig_gives_it() {
     // The member's configuration still has the old port, and the ensemble needs its vote.
     ensemble.kill(ensemble.wait_for_leader());
     ensemble.stop(moved);
-    ensemble.start_member(moved);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(moved);
 }
 
 #[test]
@@ -212,8 +211,7 @@ fn member_that_missed_the_reconfig_of_its_port_learns_it_from_its_peers() {
 
     ensemble.stop(moved);
     assert_eq!(open_as_super_user(&ensemble, ensemble.wait_for_leader()).call(&join(&line).to_op()).err, 0);
-    ensemble.start_member(moved);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(moved);
 }
 
 #[test]
@@ -259,7 +257,7 @@ fn reconfig_that_the_leader_rejects_leaves_the_files_in_charge() {
     }
 
     ensemble.wait_until_serving();
-    let (mut client, _) = Connection::open(ensemble.address(4), TIMEOUT_MS);
+    let mut client = ensemble.open(4);
     harness::wait::until("member 4 was published", || {
         config(&mut client).contains("server.4=").then_some(())
     });
@@ -389,8 +387,7 @@ fn each_new_observer_serves_before_its_reconfig_and_a_removed_one_stays_out() {
         let line = ensemble.server_line(id, "observer");
         crate::starts::set_members(&ensemble, id, &Vec::from_iter(1..id));
         ensemble.append_config_line(id, &line);
-        ensemble.start_member(id);
-        ensemble.wait_until_serving();
+        ensemble.start_and_wait(id);
         run_member_command(&ensemble, id, &["add", &line.replace("observer", "participant")]);
     }
 

@@ -32,7 +32,7 @@ fn session_count() -> usize {
 fn prepare() -> (Ensemble, Connection) {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_relays());
     let (mut connection, _) = Connection::open(ensemble.address(ensemble.follower()), TIMEOUT_MS);
-    assert_eq!(connection.call(&Op::create(PARENT, b"", PERSISTENT)).err, 0);
+    connection.create(PARENT);
     ensemble.wait_until_serving();
     (ensemble, connection)
 }
@@ -145,14 +145,9 @@ fn mass_expiry_deletes_all_ephemerals_and_notifies_all_watchers() {
     idle_sessions.disconnect_all();
     let disconnected_at = Instant::now();
 
-    // Other clients continue to write. Measure the longest time that one of them waits.
-    let mut write_gaps = WriteGaps::start(&load);
-    wait::until("all ephemerals were deleted", || {
-        write_gaps.sample(&load);
-        (count_ephemerals(addresses[0]) == 0).then_some(())
-    });
+    wait::until("all ephemerals were deleted", || (count_ephemerals(addresses[0]) == 0).then_some(()));
     eprintln!(
-        "{} sessions expired within {:?} after they lost their connections; {write_gaps}",
+        "{} sessions expired within {:?} after they lost their connections",
         session_count(),
         disconnected_at.elapsed()
     );
@@ -188,45 +183,6 @@ fn mass_expiry_deletes_all_ephemerals_and_notifies_all_watchers() {
     let lines: usize = ensemble.ids().map(|id| expiry_log_lines(&ensemble, id).len()).sum();
     assert!(lines < 200, "{lines} log lines about {} expired sessions", session_count());
     ensemble.wait_until_serving();
-}
-
-/// Measures the longest pause between acknowledged writes of a load.
-struct WriteGaps {
-    start: Instant,
-    /// The number of acknowledged writes at the start.
-    acknowledged: u64,
-    /// When that number last grew, and to what.
-    last: (Instant, u64),
-    longest_gap: Duration,
-}
-
-impl WriteGaps {
-    fn start(load: &Load) -> Self {
-        let now = Instant::now();
-        let acknowledged = load.acknowledged();
-        Self { start: now, acknowledged, last: (now, acknowledged), longest_gap: Duration::ZERO }
-    }
-
-    fn sample(&mut self, load: &Load) {
-        let now = Instant::now();
-        let acknowledged = load.acknowledged();
-        if acknowledged > self.last.1 {
-            self.longest_gap = self.longest_gap.max(now - self.last.0);
-            self.last = (now, acknowledged);
-        }
-    }
-}
-
-impl std::fmt::Display for WriteGaps {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let writes = self.last.1 - self.acknowledged;
-        write!(
-            f,
-            "{writes} writes in {:?} meanwhile, with a longest pause of {:?}",
-            self.start.elapsed(),
-            self.longest_gap
-        )
-    }
 }
 
 #[test]
@@ -269,7 +225,7 @@ fn frozen_standalone_server_expires_no_session() {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(1));
     let addresses = ensemble.addresses();
     let (mut connection, _) = Connection::open(addresses[0], TIMEOUT_MS);
-    assert_eq!(connection.call(&Op::create(PARENT, b"", PERSISTENT)).err, 0);
+    connection.create(PARENT);
 
     let options =
         idle_sessions::IdleSessionOptions { sessions: harness::size(30, 300), ..session_options(SHORT_MS) };

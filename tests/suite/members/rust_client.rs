@@ -124,8 +124,7 @@ async fn rust_client_keeps_session_ephemerals_and_lock_through_leader_crashes() 
         assert_eq!(zk::SessionId(stat.ephemeral_owner), session);
         assert_eq!(client.session_id(), session);
 
-        ensemble.start_member(leader);
-        ensemble.wait_until_serving();
+        ensemble.start_and_wait(leader);
     }
 
     assert!(!waiting.is_finished(), "two clients hold one lock");
@@ -201,8 +200,7 @@ async fn rust_client_receives_every_event_while_members_crash() {
             );
         }
 
-        ensemble.start_member(member);
-        ensemble.wait_until_serving();
+        ensemble.start_and_wait(member);
     }
 
     write(&mut writer, Op::set_data(ROOT, b"", -1));

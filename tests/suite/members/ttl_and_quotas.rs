@@ -15,11 +15,6 @@ fn start_ensemble() -> Ensemble {
     )
 }
 
-#[track_caller]
-fn must_succeed(connection: &mut Connection, op: &Op) {
-    assert_eq!(connection.call(op).err, 0, "{op:?}");
-}
-
 fn exists(connection: &mut Connection, path: &str) -> bool {
     match connection.call(&Op::exists(path, false)).err {
         0 => true,
@@ -51,26 +46,26 @@ fn expired_znodes_are_deleted_also_after_a_leader_change() {
     let mut client = ensemble.open(survivor);
 
     // These stay: they have children, were never used, are not expired, or do not expire.
-    must_succeed(&mut client, &Op::create_container("/used"));
-    must_succeed(&mut client, &Op::create("/used/child", b"", PERSISTENT));
-    must_succeed(&mut client, &Op::create_container("/unused"));
+    client.succeed(&Op::create_container("/used"));
+    client.succeed(&Op::create("/used/child", b"", PERSISTENT));
+    client.succeed(&Op::create_container("/unused"));
 
     // In one transaction, or the parent could expire before it has its child.
     let family = [Op::create_ttl("/parent", b"", 1), Op::create("/parent/child", b"", EPHEMERAL)];
-    must_succeed(&mut client, &Op::multi(&family));
-    must_succeed(&mut client, &Op::create_ttl("/long", b"", 3_600_000));
-    must_succeed(&mut client, &Op::create("/plain", b"", PERSISTENT));
+    client.succeed(&Op::multi(&family));
+    client.succeed(&Op::create_ttl("/long", b"", 3_600_000));
+    client.succeed(&Op::create("/plain", b"", PERSISTENT));
 
     // These are deleted: an expired one, and a container that loses its last child.
-    must_succeed(&mut client, &Op::create_ttl("/short", b"", 1));
-    must_succeed(&mut client, &Op::create_container("/emptied"));
-    must_succeed(&mut client, &Op::create("/emptied/child", b"", PERSISTENT));
+    client.succeed(&Op::create_ttl("/short", b"", 1));
+    client.succeed(&Op::create_container("/emptied"));
+    client.succeed(&Op::create("/emptied/child", b"", PERSISTENT));
 
     // Watches report the deletion like any other, on every member.
     let mut watcher = ensemble.open(leader);
-    must_succeed(&mut watcher, &Op::sync("/"));
-    must_succeed(&mut watcher, &Op::exists("/emptied", true));
-    must_succeed(&mut client, &Op::delete("/emptied/child"));
+    watcher.succeed(&Op::sync("/"));
+    watcher.succeed(&Op::exists("/emptied", true));
+    client.succeed(&Op::delete("/emptied/child"));
     match watcher.receive().unwrap() {
         Packet::Event { zxid, kind, path } => {
             assert_eq!((kind, path.as_str()), (DELETED, "/emptied"));
@@ -90,19 +85,18 @@ fn expired_znodes_are_deleted_also_after_a_leader_change() {
     ensemble.wait_until_serving();
     let mut client = ensemble.open(survivor);
     assert_eq!(client.call(&Op::delete("/parent")).err, NOT_EMPTY);
-    must_succeed(&mut client, &Op::delete("/used/child"));
+    client.succeed(&Op::delete("/used/child"));
     wait_until_gone(&mut client, &["/used"]);
-    must_succeed(&mut client, &Op::create_ttl("/late", b"", 1));
+    client.succeed(&Op::create_ttl("/late", b"", 1));
     wait_until_gone(&mut client, &["/late"]);
     for path in ["/unused", "/long", "/plain"] {
         assert!(exists(&mut client, path), "{path} was deleted");
     }
 
     // The member that was down applies all deletions.
-    ensemble.start_member(leader);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(leader);
     let mut other = ensemble.open(leader);
-    must_succeed(&mut other, &Op::sync("/"));
+    other.succeed(&Op::sync("/"));
     for path in ["/used", "/late", "/short"] {
         assert!(!exists(&mut other, path), "{path} still exists");
     }
@@ -115,16 +109,16 @@ fn quota_is_enforced_on_every_member_and_after_a_leader_change() {
     let survivor = ensemble.follower();
     let mut client = ensemble.open(survivor);
 
-    must_succeed(&mut client, &Op::create("/a", b"12", PERSISTENT));
-    must_succeed(&mut client, &Op::create("/zookeeper/quota/a", b"", PERSISTENT));
+    client.succeed(&Op::create("/a", b"12", PERSISTENT));
+    client.succeed(&Op::create("/zookeeper/quota/a", b"", PERSISTENT));
     let limits = b"count=-1,bytes=-1=;byteHardLimit=10;countHardLimit=3";
-    must_succeed(&mut client, &Op::create("/zookeeper/quota/a/zookeeper_limits", limits, PERSISTENT));
-    must_succeed(&mut client, &Op::create("/zookeeper/quota/a/zookeeper_stats", b"", PERSISTENT));
+    client.succeed(&Op::create("/zookeeper/quota/a/zookeeper_limits", limits, PERSISTENT));
+    client.succeed(&Op::create("/zookeeper/quota/a/zookeeper_stats", b"", PERSISTENT));
     assert_eq!(usage(&mut client), "count=1,bytes=2");
 
-    must_succeed(&mut client, &Op::create("/a/b", b"1234", EPHEMERAL));
+    client.succeed(&Op::create("/a/b", b"1234", EPHEMERAL));
     assert_eq!(client.call(&Op::create("/a/c", b"12345", PERSISTENT)).err, QUOTA_EXCEEDED);
-    must_succeed(&mut client, &Op::create("/a/c", b"1234", PERSISTENT));
+    client.succeed(&Op::create("/a/c", b"1234", PERSISTENT));
     assert_eq!(client.call(&Op::create("/a/d", b"", PERSISTENT)).err, QUOTA_EXCEEDED);
     assert_eq!(client.call(&Op::set_data("/a/c", b"12345", -1)).err, QUOTA_EXCEEDED);
 
@@ -142,19 +136,18 @@ fn quota_is_enforced_on_every_member_and_after_a_leader_change() {
             [Op::delete("/a/e"), Op::create("/a/f", b"", PERSISTENT), Op::create("/a/g", b"", PERSISTENT)];
         assert_eq!(client.call(&Op::multi(&one_too_many)).multi_errors(), [0, 0, QUOTA_EXCEEDED]);
     } else {
-        must_succeed(&mut client, &Op::delete("/a/c"));
-        must_succeed(&mut client, &Op::create("/a/e", b"1234", PERSISTENT));
+        client.succeed(&Op::delete("/a/c"));
+        client.succeed(&Op::create("/a/e", b"1234", PERSISTENT));
     }
     assert_eq!(usage(&mut client), "count=3,bytes=10");
 
     ensemble.kill(leader);
     assert_ne!(ensemble.wait_for_leader(), leader);
-    ensemble.start_member(leader);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(leader);
 
     for member in ensemble.ids() {
         let mut other = ensemble.open(member);
-        must_succeed(&mut other, &Op::sync("/"));
+        other.succeed(&Op::sync("/"));
         assert_eq!(usage(&mut other), "count=3,bytes=10", "on member {member}");
         assert_eq!(other.call(&Op::create("/a/h", b"", PERSISTENT)).err, QUOTA_EXCEEDED);
     }
@@ -163,10 +156,10 @@ fn quota_is_enforced_on_every_member_and_after_a_leader_change() {
         return; // ZooKeeper has disconnected the client.
     }
     // Ephemerals that are deleted with their session reduce the usage.
-    must_succeed(&mut client, &Op::close_session());
+    client.succeed(&Op::close_session());
     let mut last = ensemble.open(survivor);
     assert_eq!(usage(&mut last), "count=2,bytes=6");
-    must_succeed(&mut last, &Op::create("/a/h", b"1234", PERSISTENT));
+    last.succeed(&Op::create("/a/h", b"1234", PERSISTENT));
 }
 
 #[test]
@@ -174,14 +167,14 @@ fn quota_that_would_limit_nothing_is_refused() {
     let ensemble = Ensemble::start(&EnsembleOptions::members(1));
     let mut client = ensemble.open(1);
     let limits = "/zookeeper/quota/a/zookeeper_limits";
-    must_succeed(&mut client, &Op::create("/zookeeper/quota/a", b"", PERSISTENT));
+    client.succeed(&Op::create("/zookeeper/quota/a", b"", PERSISTENT));
 
     let mut assert_refused =
         |request: Op| assert_eq!(client.call(&request).err, BAD_ARGUMENTS, "{request:?}");
     assert_refused(Op::create(limits, b"count=-1,bytes=10MB", PERSISTENT));
     assert_refused(Op::create("/zookeeper/quota/zookeeper_limits", b"count=5,bytes=-1", PERSISTENT));
 
-    must_succeed(&mut client, &Op::create(limits, b"", PERSISTENT));
+    client.succeed(&Op::create(limits, b"", PERSISTENT));
     for (text, code) in [
         ("count=5,bytes=-1", 0),
         ("count=-1,bytes=-1=;byteHardLimit=-1;countHardLimit=5\n", 0),

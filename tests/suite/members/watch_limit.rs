@@ -47,7 +47,7 @@ fn largest_watcher_is_disconnected_and_keeps_its_session_and_its_watches() {
     assert_eq!(modest.call(&Op::exists("/lock", false)).err, 0);
 
     // Its list needs memory too, but that must not keep it from returning.
-    let (mut greedy, _) = Connection::connect(ensemble.address(1), &ConnectRequest::resume(&session, seen));
+    let mut greedy = ensemble.reattach(1, &session, seen);
     let paths: Vec<_> = (0..granted - 10).map(long_path).collect();
     for part in paths.iter().map(String::as_str).collect::<Vec<_>>().chunks(14) {
         assert_eq!(greedy.call(&Op::set_watches(seen, [&[], part, &[]])).err, 0);
@@ -94,7 +94,7 @@ fn watches_of_many_caches_stop_no_write() {
     let (mut waiter, session) = Connection::open(ensemble.address(1), TIMEOUT_MS);
     waiter.call(&Op::exists("/lock", true));
     let seen = waiter.call(&Op::delete("/never")).zxid;
-    let (mut waiter, _) = Connection::connect(ensemble.address(1), &ConnectRequest::resume(&session, seen));
+    let mut waiter = ensemble.reattach(1, &session, seen);
     writer.call(&Op::create("/lock", b"", EPHEMERAL));
     assert_eq!(waiter.call_with_events(&Op::ping()).0, [(CREATED, "/lock".to_owned())]);
 }

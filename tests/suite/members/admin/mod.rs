@@ -128,7 +128,7 @@ fn every_member_lists_all_watches_and_their_home_members() {
     let cluster = AdminEnsemble::start(3);
     let (mut one, first) = cluster.client(1);
     let (mut two, second) = cluster.client(2);
-    assert_eq!(one.call(&Op::create("/made", b"", PERSISTENT)).err, 0);
+    one.create("/made");
     assert_eq!(one.call(&Op::get_data("/made", true)).err, 0);
     assert_eq!(one.call(&Op::exists("/missing", true)).err, NO_NODE);
     assert_eq!(one.call(&Watch::Recursive.set_request("/tree")).err, 0);
@@ -224,7 +224,7 @@ fn metrics_count_armed_fired_and_replayed_watches() {
     let cluster = AdminEnsemble::start(3);
     let (mut client, response) = cluster.client(1);
     let (mut writer, _) = cluster.client(2);
-    assert_eq!(writer.call(&Op::create("/made", b"", PERSISTENT)).err, 0);
+    writer.create("/made");
     assert_eq!(client.call(&Op::sync("/made")).err, 0);
     assert_eq!(client.call(&Op::get_data("/made", true)).err, 0);
     assert_eq!(client.call(&Op::exists("/missing", true)).err, NO_NODE);
@@ -254,7 +254,7 @@ fn metrics_count_armed_fired_and_replayed_watches() {
     // Another event is missed, and replayed by the member to which the client reconnects.
     drop(client);
     cluster.wait_for(1, "watch_count", 0.0);
-    assert_eq!(writer.call(&Op::create("/missing", b"", PERSISTENT)).err, 0);
+    writer.create("/missing");
     let resume = ConnectRequest::resume(&response, seen);
     let (mut client, _) = Connection::connect(cluster.ensemble.address(3), &resume);
     client.send(&Op::ping()).unwrap();

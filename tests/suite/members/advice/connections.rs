@@ -4,7 +4,7 @@ use harness::Ensemble;
 use harness::certificates::Certificates;
 use harness::ensemble::Lookup;
 
-use super::{assert_repaired, edit, options, start, wait_for_status};
+use super::{assert_repaired, options, start, wait_for_status};
 use crate::copies::create;
 use crate::operators::slips::wait_for_headline;
 
@@ -30,12 +30,12 @@ fn member_is_reached_once_its_server_line_has_the_peer_port() {
     let mut ensemble = Ensemble::prepare(&options(3));
     let right = format!("server.1=127.0.0.1:{}", ensemble.peer_ports().0);
     let wrong = format!("server.1={}", ensemble.address(1));
-    edit(&ensemble, 2, &right, &wrong);
+    ensemble.edit_config(2, &right, &wrong);
     ALL.into_iter().for_each(|id| ensemble.start_member(id));
     wait_for_status(&ensemble, 2, &["not its peer port", "Check the ports in its server line"]);
     wait_for_headline(&ensemble, 2, "not its peer port");
 
-    edit(&ensemble, 2, &wrong, &right);
+    ensemble.edit_config(2, &wrong, &right);
     ensemble.reload(2);
 
     create(&ensemble, 1, "/first");
@@ -47,7 +47,7 @@ fn members_accept_each_other_once_swapped_server_lines_are_corrected() {
     let mut ensemble = Ensemble::prepare(&options(3));
     let right = ensemble.config(1);
     for (old, new) in [("server.2=", "server.x="), ("server.3=", "server.2="), ("server.x=", "server.3=")] {
-        edit(&ensemble, 1, old, new);
+        ensemble.edit_config(1, old, new);
     }
     ALL.into_iter().for_each(|id| ensemble.start_member(id));
     wait_for_status(&ensemble, 1, &["rejects this member", "Check the addresses in the server lines"]);

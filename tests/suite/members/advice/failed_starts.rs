@@ -6,25 +6,15 @@ use std::path::PathBuf;
 use harness::Ensemble;
 
 use super::{assert_repaired, move_away, options, start, wait_for_status};
-use crate::copies::{copy, create, data_dir, run_on};
+use crate::copies::{copy, create, run_on};
 use crate::starts::set_members;
 
 const ALL: [usize; 3] = [1, 2, 3];
 
-/// Starts a member that must exit, with all these parts in its last log line.
-#[track_caller]
-fn assert_refuses(ensemble: &mut Ensemble, id: usize, parts: &[&str]) {
-    ensemble.start_member(id);
-    assert!(!ensemble.wait_for_exit(id).success());
-    let log = ensemble.log(id);
-    let last = log.lines().last().unwrap();
-    assert!(parts.iter().all(|part| last.contains(part)), "{parts:?} are not in: {last}");
-}
-
 /// The segment of a stopped member's log that contains this text, and the position of the text.
 fn find_in_log(ensemble: &Ensemble, id: usize, text: &str) -> (PathBuf, usize) {
     let mut files =
-        fs::read_dir(data_dir(ensemble, id).join("log")).unwrap().map(|entry| entry.unwrap().path());
+        fs::read_dir(ensemble.data_dir(id).join("log")).unwrap().map(|entry| entry.unwrap().path());
     let search = |file: PathBuf| {
         let position =
             fs::read(&file).ok()?.windows(text.len()).position(|bytes| bytes == text.as_bytes())?;
@@ -43,7 +33,7 @@ fn damaged_log_is_moved_away_without_a_quorum_and_no_write_is_lost() {
     let mut bytes = fs::read(&segment).unwrap();
     bytes[position] ^= 1;
     fs::write(segment, bytes).unwrap();
-    assert_refuses(&mut ensemble, 1, &["is damaged", "only its directory `log` away"]);
+    ensemble.assert_start_fails(1, &["is damaged", "only its directory `log` away"]);
 
     move_away(&ensemble, 1, &["log"]);
     ensemble.start_member(1);
@@ -60,7 +50,7 @@ fn single_server_keeps_its_writes_if_a_missing_segment_is_put_back() {
     let (segment, _) = find_in_log(&server, 1, "/kept");
     let away = server.directory(1).join("segment");
     fs::rename(&segment, &away).unwrap();
-    assert_refuses(&mut server, 1, &["is missing", "Put that file back"]);
+    server.assert_start_fails(1, &["is missing", "Put that file back"]);
 
     fs::rename(away, segment).unwrap();
     server.start_all();
@@ -75,7 +65,7 @@ fn member_without_its_state_is_recovered_from_the_others() {
     (0..30).for_each(|number| _ = create(&ensemble, 3, &format!("/kept/{number}")));
     ensemble.stop(3);
     move_away(&ensemble, 3, &["state"]);
-    assert_refuses(&mut ensemble, 3, &["run `corral recover`"]);
+    ensemble.assert_start_fails(3, &["run `corral recover`"]);
 
     run_on(&ensemble, 3, &["recover"]);
     ensemble.start_member(3);
@@ -89,14 +79,14 @@ fn member_resyncs_after_a_log_that_does_not_belong_to_its_state_is_moved_away() 
     let mut ensemble = start(&options(3));
     ensemble.stop(3);
     let old_log = ensemble.directory(3).join("old-log");
-    copy(&data_dir(&ensemble, 3).join("log"), &old_log);
+    copy(&ensemble.data_dir(3).join("log"), &old_log);
     ensemble.clear_data(3);
     ensemble.start_all();
     ensemble.wait_until_recovered();
     create(&ensemble, 3, "/newest");
     ensemble.stop(3);
-    copy(&old_log, &data_dir(&ensemble, 3).join("log"));
-    assert_refuses(&mut ensemble, 3, &["is not the one that the state was last used with", "log away"]);
+    copy(&old_log, &ensemble.data_dir(3).join("log"));
+    ensemble.assert_start_fails(3, &["is not the one that the state was last used with", "log away"]);
 
     move_away(&ensemble, 3, &["log"]);
     ensemble.start_member(3);
@@ -108,21 +98,21 @@ fn member_resyncs_after_a_log_that_does_not_belong_to_its_state_is_moved_away() 
 fn member_whose_log_and_state_have_diverged_is_recovered_from_the_others() {
     let mut ensemble = start(&options(3));
     ensemble.stop_all();
-    ALL.into_iter().for_each(|id| copy(&data_dir(&ensemble, id), &ensemble.directory(id).join("old")));
+    ALL.into_iter().for_each(|id| copy(&ensemble.data_dir(id), &ensemble.directory(id).join("old")));
     ensemble.start_all();
     create(&ensemble, 3, "/undone");
     ensemble.stop_all();
     let undone_state = ensemble.directory(3).join("undone");
-    copy(&data_dir(&ensemble, 3).join("state"), &undone_state);
+    copy(&ensemble.data_dir(3).join("state"), &undone_state);
 
     // All members return to the old copy. Then member 3 gets its state from before that.
-    ALL.into_iter().for_each(|id| copy(&ensemble.directory(id).join("old"), &data_dir(&ensemble, id)));
+    ALL.into_iter().for_each(|id| copy(&ensemble.directory(id).join("old"), &ensemble.data_dir(id)));
     ensemble.start_all();
     create(&ensemble, 3, "/new");
     (0..10).for_each(|number| _ = create(&ensemble, 3, &format!("/new/{number}")));
     ensemble.stop(3);
-    copy(&undone_state, &data_dir(&ensemble, 3).join("state"));
-    assert_refuses(&mut ensemble, 3, &["the log and the state have diverged", "recover --even-if-well"]);
+    copy(&undone_state, &ensemble.data_dir(3).join("state"));
+    ensemble.assert_start_fails(3, &["the log and the state have diverged", "recover --even-if-well"]);
 
     run_on(&ensemble, 3, &["recover", "--even-if-well"]);
     ensemble.start_member(3);
@@ -136,7 +126,7 @@ fn member_returns_to_its_ensemble_once_its_server_lines_are_restored() {
     ensemble.stop(3);
     create(&ensemble, 1, "/missed");
     set_members(&ensemble, 3, &[]);
-    assert_refuses(&mut ensemble, 3, &["is for a standalone server", "Restore the server lines"]);
+    ensemble.assert_start_fails(3, &["is for a standalone server", "Restore the server lines"]);
 
     set_members(&ensemble, 3, &ALL);
     ensemble.start_member(3);
@@ -148,7 +138,7 @@ fn member_returns_to_its_ensemble_once_its_server_lines_are_restored() {
 fn members_with_swapped_logs_start_once_each_has_its_own() {
     let mut ensemble = start(&options(3));
     ensemble.kill_all();
-    let [first, second] = [1, 2].map(|id| data_dir(&ensemble, id).join("log"));
+    let [first, second] = [1, 2].map(|id| ensemble.data_dir(id).join("log"));
     let spare = ensemble.directory(1).join("spare");
     let swap_logs = || {
         for (from, to) in [(&first, &spare), (&second, &first), (&spare, &second)] {
@@ -156,7 +146,7 @@ fn members_with_swapped_logs_start_once_each_has_its_own() {
         }
     };
     swap_logs();
-    assert_refuses(&mut ensemble, 1, &["belongs to member 2, and this is member 1", "its own directory"]);
+    ensemble.assert_start_fails(1, &["belongs to member 2, and this is member 1", "its own directory"]);
 
     swap_logs();
     ensemble.start_all();

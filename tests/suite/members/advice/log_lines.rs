@@ -4,7 +4,7 @@ use harness::connection::ConnectRequest;
 use harness::op::flags::PERSISTENT;
 use harness::{Connection, Ensemble, EnsembleOptions, Op, run_corral, wait};
 
-use super::{assert_repaired, edit, options, start};
+use super::{assert_repaired, options, start};
 use crate::copies::{create, tree};
 use crate::starts::start_with;
 
@@ -15,7 +15,7 @@ fn reload_takes_effect_once_a_copied_server_line_has_its_own_id() {
     create(&ensemble, 1, "/kept");
     ensemble.start_member(3);
     for id in [1, 2] {
-        edit(&ensemble, id, "#server.3=", "server.2= ");
+        ensemble.edit_config(id, "#server.3=", "server.2= ");
         let zoo_cfg = ensemble.directory(id).join("zoo.cfg");
         let checked = run_corral(&["serve", "--check", zoo_cfg.to_str().unwrap()]);
         assert!(!checked.status.success(), "{}", harness::output_text(&checked));
@@ -25,7 +25,7 @@ fn reload_takes_effect_once_a_copied_server_line_has_its_own_id() {
     }
 
     for id in [1, 2] {
-        edit(&ensemble, id, "server.2= ", "server.3=");
+        ensemble.edit_config(id, "server.2= ", "server.3=");
         ensemble.reload(id);
     }
 
@@ -39,13 +39,13 @@ fn reload_takes_effect_once_a_misspelled_key_is_corrected() {
     create(&ensemble, 1, "/kept");
     ensemble.start_member(3);
     for id in [1, 2] {
-        edit(&ensemble, id, "#server.3=", "sever.3=");
+        ensemble.edit_config(id, "#server.3=", "sever.3=");
         ensemble.reload(id);
         ensemble.wait_for_line(id, &["unknown key `sever.3`", "correct it"]);
     }
 
     for id in [1, 2] {
-        edit(&ensemble, id, "sever.3=", "server.3=");
+        ensemble.edit_config(id, "sever.3=", "server.3=");
         ensemble.reload(id);
     }
 

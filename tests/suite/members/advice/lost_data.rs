@@ -6,7 +6,7 @@ use harness::containers::run_successfully;
 use harness::{Ensemble, corral_command};
 
 use super::{assert_repaired, move_away, options, start, wait_for_status};
-use crate::copies::{copy, create, data_dir, run_on, tree};
+use crate::copies::{copy, create, run_on, tree};
 use crate::operators::slips::wait_for_headline;
 use crate::starts::{set_members, start_with};
 
@@ -16,18 +16,18 @@ const FORCE: [&str; 3] = ["recover", "--force-new-ensemble", "--accept-data-loss
 /// Stops all members, and saves the `dataDir` of each under this name.
 fn stop_and_save(ensemble: &mut Ensemble, name: &str) {
     ensemble.stop_all();
-    ALL.into_iter().for_each(|id| copy(&data_dir(ensemble, id), &ensemble.directory(id).join(name)));
+    ALL.into_iter().for_each(|id| copy(&ensemble.data_dir(id), &ensemble.directory(id).join(name)));
 }
 
 fn put_back(ensemble: &Ensemble, id: usize, name: &str) {
-    copy(&ensemble.directory(id).join(name), &data_dir(ensemble, id));
+    copy(&ensemble.directory(id).join(name), &ensemble.data_dir(id));
 }
 
 /// Kills all members, and starts them without their logs.
 fn lose_all_logs(ensemble: &mut Ensemble) {
     ensemble.kill_all();
     for id in ALL {
-        fs::remove_dir_all(data_dir(ensemble, id).join("log")).unwrap();
+        fs::remove_dir_all(ensemble.data_dir(id).join("log")).unwrap();
         ensemble.start_member(id);
     }
 }
@@ -156,14 +156,14 @@ fn member_with_the_data_of_another_ensemble_joins_once_that_data_is_moved_away()
     create(&other, 3, "/foreign");
     other.stop_all();
     ensemble.stop(3);
-    copy(&data_dir(&other, 3), &data_dir(&ensemble, 3));
+    copy(&other.data_dir(3), &ensemble.data_dir(3));
     ensemble.start_member(3);
     wait_for_status(&ensemble, 3, &["the data of another ensemble", "corral inspect state", "`state` away"]);
     wait_for_headline(&ensemble, 1, "ensemble");
     wait_for_headline(&ensemble, 3, "another ensemble");
 
     ensemble.stop(3);
-    let inspected = run_successfully(corral_command(&["inspect", "state"]).arg(data_dir(&ensemble, 3)));
+    let inspected = run_successfully(corral_command(&["inspect", "state"]).arg(ensemble.data_dir(3)));
     assert!(inspected.contains("/foreign"), "{inspected}");
     move_away(&ensemble, 3, &["log", "state"]);
     ensemble.start_member(3);

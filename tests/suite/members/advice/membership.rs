@@ -2,7 +2,7 @@
 
 use harness::Ensemble;
 
-use super::{assert_repaired, edit, options, start, wait_for_status};
+use super::{assert_repaired, options, start, wait_for_status};
 use crate::copies::create;
 use crate::starts::{set_members, start_with, wait_for_cause};
 
@@ -70,7 +70,7 @@ fn observer_joins_once_its_address_in_the_other_files_is_corrected() {
         ensemble.set_config(id, &format!("{}:observer\n", ensemble.config(id).trim_end()));
     }
     for id in [1, 2] {
-        edit(&ensemble, id, right, wrong);
+        ensemble.edit_config(id, right, wrong);
         ensemble.start_member(id);
     }
     create(&ensemble, 1, "/kept");
@@ -79,7 +79,7 @@ fn observer_joins_once_its_address_in_the_other_files_is_corrected() {
     wait_for_cause(&ensemble, 3, &["none of them has connected to it", "peer port of an observer"]);
 
     for id in [1, 2] {
-        edit(&ensemble, id, wrong, right);
+        ensemble.edit_config(id, wrong, right);
         ensemble.reload(id);
     }
 

@@ -16,7 +16,7 @@ use std::fs;
 
 use harness::{Ensemble, EnsembleOptions, output_text, run_corral, wait};
 
-use crate::copies::{create, data_dir, tree};
+use crate::copies::{create, tree};
 
 fn options(members: usize) -> EnsembleOptions {
     EnsembleOptions::members(members).with_admin()
@@ -35,12 +35,7 @@ fn start(options: &EnsembleOptions) -> Ensemble {
 #[track_caller]
 fn wait_for_status(ensemble: &Ensemble, id: usize, parts: &[&str]) {
     let address = ensemble.address(id).to_string();
-    let mut status = String::new();
-    let found = wait::within(wait::TIMEOUT / 2, || {
-        status = output_text(&run_corral(&["status", "--json", "--server", &address]));
-        parts.iter().all(|part| status.contains(part)).then_some(())
-    });
-    assert!(found.is_some(), "member {id} never said {parts:?}:\n{status}");
+    wait::for_text(parts, || output_text(&run_corral(&["status", "--json", "--server", &address])));
 }
 
 /// Checks that nothing is left to do: the ensemble is healthy, and each of `members` serves exactly
@@ -54,19 +49,11 @@ fn assert_repaired(ensemble: &Ensemble, members: &[usize], children: &[&str]) {
     }
 }
 
-/// Replaces a text in the configuration of a member.
-#[track_caller]
-fn edit(ensemble: &Ensemble, id: usize, old: &str, new: &str) {
-    let config = ensemble.config(id);
-    assert!(config.contains(old), "no `{old}` in:\n{config}");
-    ensemble.set_config(id, &config.replace(old, new));
-}
-
 /// Moves these entries out of the `dataDir` of a stopped member.
 fn move_away(ensemble: &Ensemble, id: usize, names: &[&str]) {
     let away = ensemble.directory(id).join("away");
     fs::create_dir_all(&away).unwrap();
     for name in names {
-        fs::rename(data_dir(ensemble, id).join(name), away.join(name)).unwrap();
+        fs::rename(ensemble.data_dir(id).join(name), away.join(name)).unwrap();
     }
 }

@@ -29,8 +29,6 @@ fn create(client: &mut Connection, path: &str, data: &[u8]) {
 fn write_all(client: &mut Connection, writes: impl Iterator<Item = Op>) {
     let mut writes = writes.peekable();
     while writes.peek().is_some() {
-        let reply = client.call(&Op::multi(&writes.by_ref().take(1_000).collect::<Vec<_>>()));
-        // A failed multi has no error in its header, but its body begins with the type -1.
-        assert!(reply.err == 0 && !reply.body.starts_with(&[0xff; 4]), "{:?}", reply.multi_errors());
+        client.succeed(&Op::multi(&writes.by_ref().take(1_000).collect::<Vec<_>>()));
     }
 }

@@ -72,8 +72,7 @@ fn snapshots_take_no_second_history() {
 
     // Restart the follower to reset its peak memory.
     ensemble.stop(follower);
-    ensemble.start_member(follower);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(follower);
     let before = ensemble.peak_memory_mib(follower);
 
     let snapshots = |ensemble: &Ensemble| ensemble.log(follower).matches("replaced by a snapshot").count();
@@ -109,8 +108,7 @@ fn leader_reads_no_snapshot_until_an_absent_member_returns() {
         (ensemble.process_figure(leader, "io", "rchar") < before + 500_000).then_some(())
     });
 
-    ensemble.start_member(follower);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(follower);
     ensemble.wait_for_line(leader, &["finished sending a snapshot"]);
     ensemble.wait_for_line(follower, &["finished receiving a snapshot"]);
 }

@@ -59,7 +59,7 @@ fn sasl_acls_apply_on_every_member() {
     ensemble.wait_until_recovered();
     ensemble.kill(1);
     ensemble.wait_until_serving();
-    let (mut bob, _) = Connection::connect(ensemble.address(2), &ConnectRequest::resume(&response, seen));
+    let mut bob = ensemble.reattach(2, &response, seen);
     assert_eq!(bob.call(&Op::set_data("/mine", b"", -1)).err, NO_AUTH);
     authenticate(&mut bob, "bob", "bobsecret");
     assert_eq!(bob.call(&Op::set_data("/mine", b"", -1)).err, 0);
@@ -199,7 +199,7 @@ fn watch_events_are_filtered_by_acl() {
     let mut anna = ensemble.open(1);
     assert_eq!(anna.call(&Op::auth("digest", b"anna:secret")).err, 0);
     for path in ["/data", "/children", "/deleted", "/tree"] {
-        assert_eq!(anna.call(&Op::create(path, b"", PERSISTENT)).err, 0);
+        anna.create(path);
     }
 
     for id in ensemble.ids() {
@@ -210,17 +210,17 @@ fn watch_events_are_filtered_by_acl() {
         assert_eq!(anonymous.call(&Op::exists("/created", true)).err, NO_NODE);
         assert_eq!(anonymous.call(&Op::exists("/deleted", true)).err, 0);
         assert_eq!(anonymous.call(&Watch::Recursive.set_request("/tree")).err, 0);
-        assert_eq!(anonymous.call(&Op::create("/mark", b"", PERSISTENT)).err, 0);
+        anonymous.create("/mark");
 
         for path in ["/data", "/children", "/deleted"] {
             assert_eq!(anna.call(&Op::set_acl(path, ALL, "auth", "")).err, 0);
         }
         assert_eq!(anna.call(&Op::set_data("/data", b"", -1)).err, 0);
-        assert_eq!(anna.call(&Op::create("/children/a", b"", PERSISTENT)).err, 0);
+        anna.create("/children/a");
         assert_eq!(anna.call(&Op::create_with_acl("/created", ALL, "auth", "")).err, 0);
         assert_eq!(anna.call(&Op::delete("/deleted")).err, 0);
         assert_eq!(anna.call(&Op::create_with_acl("/tree/hidden", ALL, "auth", "")).err, 0);
-        assert_eq!(anna.call(&Op::create("/tree/shown", b"", PERSISTENT)).err, 0);
+        anna.create("/tree/shown");
 
         // The client receives only events of readable znodes. A one-shot watch is removed even if
         // its event was filtered out.
@@ -244,7 +244,7 @@ fn watch_events_are_filtered_by_acl() {
             [(CREATED, "/tree/shown".to_owned()), (DELETED, "/tree/shown".to_owned())],
             "from member {id}"
         );
-        assert_eq!(anna.call(&Op::create("/deleted", b"", PERSISTENT)).err, 0);
+        anna.create("/deleted");
 
         // A client with the permission receives the events.
         let mut authorized = ensemble.open(id);
@@ -259,7 +259,7 @@ fn watch_events_are_filtered_by_acl() {
         assert_eq!(authorized.call(&Op::get_children("/children", true)).err, 0);
         assert_eq!(anna.call(&Op::set_data("/data", b"", -1)).err, 0);
         assert_eq!(authorized.expect_event(), (DATA_CHANGED, "/data".to_owned()));
-        assert_eq!(anna.call(&Op::create("/children/a", b"", PERSISTENT)).err, 0);
+        anna.create("/children/a");
         assert_eq!(authorized.expect_event(), (CHILDREN_CHANGED, "/children".to_owned()));
 
         // Restore the initial state for the next member.

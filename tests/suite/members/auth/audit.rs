@@ -67,12 +67,11 @@ fn events_are_those_of_zookeeper() {
 fn each_member_records_its_own_clients_also_across_a_crash() {
     let mut ensemble = Ensemble::start(&audited(3));
     for id in ensemble.ids() {
-        assert_eq!(ensemble.open(id).call(&Op::create(&format!("/at-{id}"), b"", PERSISTENT)).err, 0);
+        ensemble.open(id).create(&format!("/at-{id}"));
     }
 
     ensemble.kill(3);
-    ensemble.start_member(3);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(3);
     ensemble.stop_all();
 
     for id in ensemble.ids() {
@@ -95,7 +94,7 @@ fn unwritable_file_is_counted_and_prevents_the_next_start() {
     // A directory in place of the file makes the log unwritable.
     let file = ensemble.directory(1).join("data/zookeeper_audit.log");
     fs::remove_file(&file).and_then(|()| fs::create_dir(&file)).unwrap();
-    assert_eq!(ensemble.open(1).call(&Op::create("/a", b"", PERSISTENT)).err, 0);
+    ensemble.open(1).create("/a");
     ensemble.wait_for_line(1, &["audit lines are lost"]);
     ensemble.wait_for_metric(1, "corral_audit_lines_lost", 1);
 

@@ -11,7 +11,6 @@ use std::process::Command;
 use harness::certificates::{Certificates, PASSWORD};
 use harness::containers::run_successfully;
 use harness::load_check::check_load;
-use harness::op::flags::PERSISTENT;
 use harness::relay::Relay;
 use harness::{Ensemble, EnsembleOptions, Load, Op, wait};
 
@@ -279,7 +278,7 @@ fn jks_stores_from_the_guide_of_zookeeper_work() {
         format!("sslQuorum=true\nssl.quorum.trustStore.location={}", directory.file("trust.jks").display());
     let lines = directory.quorum_lines(&directory.file("key.jks")) + &trust;
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_config_line(&lines));
-    assert_eq!(ensemble.open(1).call(&Op::create("/a", b"", PERSISTENT)).err, 0);
+    ensemble.open(1).create("/a");
 
     ensemble.restart_with(3, "ssl.quorum.keyStore.password=wrong");
     assert!(!ensemble.wait_for_exit(3).success());

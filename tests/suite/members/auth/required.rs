@@ -29,8 +29,7 @@ fn unauthenticated_client_is_disconnected_after_any_request() {
         .with_config_line("enforce.auth.enabled=true")
         .with_config_line("enforce.auth.schemes=digest");
     let mut ensemble = Ensemble::prepare(&options);
-    ensemble.start_member(1);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(1);
 
     for op in requests() {
         let mut connection = ensemble.open(1);
@@ -72,15 +71,13 @@ fn session_survives_a_rejected_connection_without_authentication() {
     assert_eq!((reply.xid, reply.err), (7, AUTH_REQUIRED));
     connection.expect_disconnect();
 
-    let (mut connection, again) =
-        Connection::connect(ensemble.address(2), &ConnectRequest::resume(&response, 0));
-    assert_eq!(again.session, response.session);
+    let mut connection = ensemble.reattach(2, &response, 0);
     authenticate(&mut connection, "bob", "bobsecret");
     assert_eq!(connection.call(&Op::ping()).err, 0);
-    assert_eq!(connection.call(&Op::create("/a", b"", PERSISTENT)).err, 0);
+    connection.create("/a");
 
     // Each new connection must authenticate again.
-    let (mut connection, _) = Connection::connect(ensemble.address(3), &ConnectRequest::resume(&response, 0));
+    let mut connection = ensemble.reattach(3, &response, 0);
     assert_eq!(connection.call(&Op::exists("/a", false)).err, AUTH_REQUIRED);
     connection.expect_disconnect();
 
@@ -102,15 +99,14 @@ fn missed_events_are_sent_only_after_authentication() {
     authenticate(&mut watcher, "bob", "bobsecret");
     let seen = watcher.call(&Op::create("/a", b"", PERSISTENT)).zxid;
     assert_eq!(watcher.call(&Op::get_data("/a", true)).err, 0);
-    assert_eq!(watcher.call(&Op::create("/mark", b"", PERSISTENT)).err, 0);
+    watcher.create("/mark");
     drop(watcher);
 
     let mut writer = ensemble.open(2);
     authenticate(&mut writer, "eve", "evesecret");
     assert_eq!(writer.call(&Op::set_data("/a", b"1", -1)).err, 0);
 
-    let (mut reconnected, _) =
-        Connection::connect(ensemble.address(2), &ConnectRequest::resume(&response, seen));
+    let mut reconnected = ensemble.reattach(2, &response, seen);
     let result = reconnected.receive_within(std::time::Duration::from_millis(600));
     assert!(
         result.is_err_and(|error| error.kind() == std::io::ErrorKind::TimedOut),

@@ -57,15 +57,14 @@ fn missed_events_wait_for_the_first_request_that_is_no_login() {
     });
 
     let mut writer = ensemble.open(1);
-    assert_eq!(writer.call(&Op::create("/open", b"", PERSISTENT)).err, 0);
+    writer.create("/open");
     for [path, scheme, id] in [ANNA, BOB, BEN].map(|login| login.znode) {
         assert_eq!(writer.call(&Op::create_with_acl(path, READ, scheme, id)).err, 0);
     }
 
     std::thread::scope(|scope| {
         for ((logins, request), session) in rows.iter().zip(&sessions) {
-            let (mut client, _) =
-                Connection::connect(ensemble.address(1), &ConnectRequest::resume(session, 0));
+            let mut client = ensemble.reattach(1, session, 0);
             scope.spawn(move || {
                 for login in *logins {
                     log_in_slowly(&mut client, *login);

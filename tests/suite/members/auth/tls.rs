@@ -105,7 +105,7 @@ fn certificate_identity_applies_on_every_member() {
     assert_eq!(moved.call(&Op::set_data("/mine", b"moved", -1)).err, 0);
 
     // Without the certificate the same session has no such rights.
-    let (mut plain, _) = Connection::connect(ensemble.address(3), &ConnectRequest::resume(&response, seen));
+    let mut plain = ensemble.reattach(3, &response, seen);
     assert_eq!(plain.call(&Op::set_data("/mine", b"", -1)).err, NO_AUTH);
 }
 

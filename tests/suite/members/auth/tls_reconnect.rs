@@ -83,8 +83,7 @@ fn clients_that_return_together_shake_hands_once() {
     counts.handshakes.store(0, Ordering::SeqCst);
 
     let start = Instant::now();
-    ensemble.start_member(1);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(1);
     counts.is_restarting.store(false, Ordering::SeqCst);
     wait_for_connected(count);
 

@@ -76,7 +76,7 @@ impl AdminEnsemble {
     }
 
     fn data_dirs(&self) -> Vec<PathBuf> {
-        self.ensemble.ids().map(|id| self.ensemble.directory(id).join("data")).collect()
+        self.ensemble.ids().map(|id| self.ensemble.data_dir(id)).collect()
     }
 }
 
@@ -131,7 +131,7 @@ fn restored_ensemble_has_all_writes_acknowledged_before_the_backup() {
 
     new.ensemble.start_all();
     for id in new.ensemble.ids() {
-        let (mut client, _) = Connection::open(new.ensemble.address(id), TIMEOUT_MS);
+        let mut client = new.ensemble.open(id);
         client.call(&Op::sync("/"));
         for number in 0..200 {
             assert_eq!(
@@ -168,7 +168,7 @@ fn restored_ensemble_has_all_writes_acknowledged_before_the_backup() {
     let mut standalone = AdminEnsemble::prepare(&EnsembleOptions::corral(1));
     standalone.restore_all(&file, &[]);
     standalone.ensemble.start_all();
-    let (mut client, _) = Connection::open(standalone.ensemble.address(1), TIMEOUT_MS);
+    let mut client = standalone.ensemble.open(1);
     let (members, _) = client.call(&Op::get_data("/zookeeper/config", false)).data();
     assert_eq!(members.unwrap(), &b""[..]);
 }
@@ -180,7 +180,7 @@ fn damaged_backup_is_rejected_and_the_data_is_unchanged() {
     let damaged = scratch.path().join("damaged");
     let mut cluster = AdminEnsemble::prepare(&EnsembleOptions::corral(1));
     cluster.ensemble.start_all();
-    let (mut client, _) = Connection::open(cluster.ensemble.address(1), TIMEOUT_MS);
+    let mut client = cluster.ensemble.open(1);
     for number in 0..50 {
         create(&mut client, &format!("/n-{number}"), PERSISTENT);
     }
@@ -235,7 +235,7 @@ fn backup_format_1_is_restored() {
     let mut cluster = AdminEnsemble::prepare(&EnsembleOptions::corral(1));
     cluster.restore_all(&file, &[]);
     cluster.ensemble.start_all();
-    let (mut client, _) = Connection::open(cluster.ensemble.address(1), TIMEOUT_MS);
+    let mut client = cluster.ensemble.open(1);
 
     for number in 0..10 {
         let data = client.call(&Op::get_data(&format!("/filled-{number}"), false)).data().0.unwrap();
@@ -257,7 +257,7 @@ fn member_without_a_leader_gives_only_backups_marked_as_stale() {
         &EnsembleOptions::corral(3).with_relays().with_config_line("admin.rateLimiterIntervalInMS=0"),
     );
     cluster.ensemble.start_all();
-    let (mut client, _) = Connection::open(cluster.ensemble.address(1), TIMEOUT_MS);
+    let mut client = cluster.ensemble.open(1);
     create(&mut client, "/before", PERSISTENT);
 
     let current = cluster.backup(3, &scratch.path().join("whole"), &["--stale"]);

@@ -6,7 +6,7 @@ use harness::connection::ConnectRequest;
 use harness::{Connection, EnsembleOptions, wait};
 
 use super::AdminEnsemble;
-use crate::copies::{copy, create, data_dir, run_on};
+use crate::copies::{copy, create, run_on};
 
 #[test]
 fn each_restore_of_one_backup_has_higher_zxids() {
@@ -38,10 +38,10 @@ fn each_ensemble_that_is_forced_from_one_copy_has_higher_zxids() {
     let mut seen = create(server, 1, "/before");
     server.stop(1);
     let snapshot = server.directory(1).join("snapshot");
-    copy(&data_dir(server, 1), &snapshot);
+    copy(&server.data_dir(1), &snapshot);
 
     for _ in 0..2 {
-        copy(&snapshot, &data_dir(server, 1));
+        copy(&snapshot, &server.data_dir(1));
         run_on(server, 1, &["recover", "--force-new-ensemble", "--accept-data-loss"]);
         server.start_member(1);
 

@@ -1,9 +1,8 @@
 //! Tests that the reply to `addWatch` means that every member knows the watch.
 
-use harness::op::flags::PERSISTENT;
 use harness::tree::pipeline;
 use harness::watches::Watch;
-use harness::{Ensemble, EnsembleOptions, Op, ServerKind};
+use harness::{Ensemble, EnsembleOptions, Op};
 
 use super::{Client, start};
 
@@ -23,7 +22,7 @@ fn persistent_watch_outlives_a_kill_right_after_its_reply() {
     ensemble.kill(1);
 
     ensemble.wait_for_leader();
-    assert_eq!(ensemble.open(2).call(&Op::create("/app", b"", PERSISTENT)).err, 0);
+    ensemble.open(2).create("/app");
     client.reconnect_to(&ensemble, 2);
     assert_eq!(client.ping(), ["/app"]);
 }

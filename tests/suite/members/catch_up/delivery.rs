@@ -42,8 +42,7 @@ fn close_in_answer_to_a_stopping_member_confirms_nothing() {
         assert!(ensemble.stop(1).success());
     });
 
-    ensemble.start_member(1);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(1);
     create(&ensemble, &["/after"]);
     assert_eq!(reconnect_with_list(&ensemble, &mut client, &RECURSIVE), ["/before", "/after"]);
 }

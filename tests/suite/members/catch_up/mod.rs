@@ -19,11 +19,9 @@ mod stale_lists;
 mod streaming;
 mod watch_lists;
 
-use harness::connection::ConnectRequest;
-use harness::op::flags::PERSISTENT;
 use harness::tree::pipeline;
 use harness::watches::{ReconnectBehavior, Watch};
-use harness::{ConnectResponse, Connection, Ensemble, EnsembleOptions, Op, ServerKind};
+use harness::{ConnectResponse, Connection, Ensemble, EnsembleOptions, Op};
 
 fn start(config_line: &str) -> Ensemble {
     let options = EnsembleOptions::corral(1);
@@ -33,7 +31,7 @@ fn start(config_line: &str) -> Ensemble {
 fn create(ensemble: &Ensemble, paths: &[&str]) {
     let mut writer = ensemble.open(1);
     for path in paths {
-        assert_eq!(writer.call(&Op::create(path, b"", PERSISTENT)).err, 0, "{path}");
+        writer.create(path);
     }
 }
 
@@ -95,9 +93,6 @@ impl Client {
     }
 
     fn reconnect_to(&mut self, ensemble: &Ensemble, member: usize) {
-        let request = ConnectRequest::resume(&self.session, self.last_zxid);
-        let (connection, response) = Connection::connect(ensemble.address(member), &request);
-        assert_eq!(response.session, self.session.session, "the session has expired");
-        self.connection = connection;
+        self.connection = ensemble.reattach(member, &self.session, self.last_zxid);
     }
 }

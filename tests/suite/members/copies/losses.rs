@@ -10,7 +10,7 @@ use std::process::{Command, Output};
 
 use harness::{Ensemble, EnsembleOptions, accepts_sessions, corral_binary, output_text, wait};
 
-use super::{create, data_dir, force_new_ensemble, run_on, tree};
+use super::{create, force_new_ensemble, run_on, tree};
 
 #[test]
 fn two_lost_disks_use_no_zxid_twice_and_name_the_way_out() {
@@ -87,7 +87,7 @@ fn host_that_has_had_data_does_not_begin_with_an_empty_tree() {
     link();
 
     // The disk is not mounted.
-    fs::rename(data_dir(&used, 1), used.directory(1).join("unmounted")).unwrap();
+    fs::rename(used.data_dir(1), used.directory(1).join("unmounted")).unwrap();
     assert_refuses("this host has had data");
 
     // The sample file takes the place of the real one.

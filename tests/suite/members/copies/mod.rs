@@ -14,10 +14,6 @@ use harness::containers::run_successfully;
 use harness::op::flags::PERSISTENT;
 use harness::{Ensemble, Op, accepts_sessions, corral_command, wait};
 
-pub(crate) fn data_dir(ensemble: &Ensemble, id: usize) -> PathBuf {
-    ensemble.directory(id).join("data")
-}
-
 /// Replaces a directory by a copy of another one.
 pub(crate) fn copy(from: &Path, to: &Path) {
     let _ = fs::remove_dir_all(to);
@@ -28,7 +24,7 @@ pub(crate) fn copy(from: &Path, to: &Path) {
 fn take_snapshot(ensemble: &mut Ensemble, id: usize, name: &str) -> PathBuf {
     let snapshot = ensemble.directory(id).join(name);
     ensemble.pause(id);
-    copy(&data_dir(ensemble, id), &snapshot);
+    copy(&ensemble.data_dir(id), &snapshot);
     ensemble.resume(id);
     snapshot
 }

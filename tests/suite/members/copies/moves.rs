@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use harness::{Ensemble, EnsembleOptions, Op, output_text, run_corral, wait};
 
-use super::{copy, create, data_dir, take_snapshot, tree};
+use super::{copy, create, take_snapshot, tree};
 
 /// Prepares three members that allow a reconfig, with client addresses in their server lines.
 fn prepare() -> Ensemble {
@@ -52,7 +52,7 @@ fn original_and_copy() -> (Ensemble, Ensemble) {
     change_members(&original, &["promote", "3"]);
 
     original.stop_all();
-    original.ids().for_each(|id| copy(&data_dir(&original, id), &data_dir(&copied, id)));
+    original.ids().for_each(|id| copy(&original.data_dir(id), &copied.data_dir(id)));
     (original, copied)
 }
 
@@ -99,7 +99,7 @@ fn copied_disks_leave_the_original_alone() {
 fn clone_of_a_running_member_is_rejected_and_told_why() {
     let mut original = start();
     let mut clone = prepare();
-    copy(&take_snapshot(&mut original, 3, "snapshot"), &data_dir(&clone, 3));
+    copy(&take_snapshot(&mut original, 3, "snapshot"), &clone.data_dir(3));
     let own = server_lines(&clone, 3);
     let peers = server_lines(&original, 3);
     clone.set_config(3, &clone.config(3).replace(&own[0], &peers[0]).replace(&own[1], &peers[1]));

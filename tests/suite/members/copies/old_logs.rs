@@ -4,14 +4,14 @@ use std::path::PathBuf;
 
 use harness::{Ensemble, EnsembleOptions, accepts_sessions};
 
-use super::{copy, create, data_dir, tree};
+use super::{copy, create, tree};
 
 /// Copies the log of each member, and then lets the states of all reach a later term.
 fn start_with_old_copies() -> Ensemble {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(3));
     ensemble.wait_until_recovered();
     ensemble.stop_all();
-    ensemble.ids().for_each(|id| copy(&data_dir(&ensemble, id).join("log"), &old_log(&ensemble, id)));
+    ensemble.ids().for_each(|id| copy(&ensemble.data_dir(id).join("log"), &old_log(&ensemble, id)));
 
     ensemble.start_all();
     let leader = ensemble.wait_for_leader();
@@ -29,7 +29,7 @@ fn old_log(ensemble: &Ensemble, id: usize) -> PathBuf {
 }
 
 fn put_old_log_back(ensemble: &Ensemble, id: usize) {
-    copy(&old_log(ensemble, id), &data_dir(ensemble, id).join("log"));
+    copy(&old_log(ensemble, id), &ensemble.data_dir(id).join("log"));
 }
 
 #[test]

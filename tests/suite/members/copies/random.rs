@@ -17,7 +17,7 @@ use std::time::Duration;
 use fastrand::Rng;
 use harness::{Ensemble, EnsembleOptions, accepts_sessions, test_seed, wait};
 
-use super::{copy, create, data_dir, force_new_ensemble, run_on, take_snapshot, tree, wait_until_served};
+use super::{copy, create, force_new_ensemble, run_on, take_snapshot, tree, wait_until_served};
 
 /// The longest gap between the starts of two members, during which the first may already serve.
 const BOOT_GAP_MAX_MS: u64 = 2_500;
@@ -51,8 +51,7 @@ impl Run {
     fn restart_leader(&mut self) {
         let leader = self.ensemble.wait_for_leader();
         self.ensemble.kill(leader);
-        self.ensemble.start_member(leader);
-        self.ensemble.wait_until_serving();
+        self.ensemble.start_and_wait(leader);
     }
 
     /// Follows the advice in the logs until all members serve. Returns a label for the outcome.
@@ -97,7 +96,7 @@ impl Run {
 /// Starts a copy of a member at another address, with the same peers.
 fn start_clone(original: &Ensemble, id: usize, snapshot: &std::path::Path) -> Ensemble {
     let mut clone = Ensemble::prepare(&EnsembleOptions::members(3));
-    copy(snapshot, &data_dir(&clone, id));
+    copy(snapshot, &clone.data_dir(id));
 
     let is_peer = |line: &&str| line.starts_with("server.") && !line.starts_with(&format!("server.{id}="));
     let own = clone.config(id);
@@ -138,7 +137,7 @@ fn restore_at_random(seed: u64) -> Vec<&'static str> {
         let first = run.rng.usize(..3);
         let log_starts = run.log_ends();
         for (id, snapshot) in snapshots.iter().cycle().skip(first).take(run.rng.usize(1..=3)) {
-            copy(snapshot, &data_dir(&run.ensemble, *id));
+            copy(snapshot, &run.ensemble.data_dir(*id));
         }
         let (id, snapshot) = &snapshots[first];
         let clone = run.rng.bool().then(|| start_clone(&run.ensemble, *id, snapshot));

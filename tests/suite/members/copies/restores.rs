@@ -8,10 +8,9 @@
 use std::fs;
 use std::path::PathBuf;
 
-use harness::op::flags::PERSISTENT;
-use harness::{Ensemble, EnsembleOptions, Op, output_text, run_corral, wait};
+use harness::{Ensemble, EnsembleOptions, output_text, run_corral, wait};
 
-use super::{copy, create, data_dir, run_on, take_snapshot, tree, wait_until_served};
+use super::{copy, create, run_on, take_snapshot, tree, wait_until_served};
 use crate::starts::start_with;
 
 /// A member with these lines always starts its election too late to win.
@@ -28,7 +27,7 @@ fn restore_majority(options: EnsembleOptions) -> Ensemble {
 
     ensemble.kill_all();
     for (id, snapshot) in (1..).zip(snapshots) {
-        copy(&snapshot, &data_dir(&ensemble, id));
+        copy(&snapshot, &ensemble.data_dir(id));
         ensemble.start_member(id);
     }
 
@@ -48,7 +47,7 @@ fn restored_majority_does_not_outvote_a_running_member() {
     wait::until("member 3 ran", || ensemble.four_letter(3, "ruok").ok());
 
     for (id, snapshot) in (1..).zip(snapshots) {
-        copy(&snapshot, &data_dir(&ensemble, id));
+        copy(&snapshot, &ensemble.data_dir(id));
         ensemble.start_member(id);
     }
 
@@ -69,7 +68,7 @@ fn copy_from_the_time_of_a_single_server_does_not_outvote_its_ensemble() {
     create(&ensemble, 2, "/newest");
     ensemble.stop_all();
 
-    copy(&snapshot, &data_dir(&ensemble, 1));
+    copy(&snapshot, &ensemble.data_dir(1));
     for id in [2, 3] {
         ensemble.append_config_line(id, CAMPAIGNS_LATE);
         ensemble.start_member(id);
@@ -144,7 +143,7 @@ fn last_write_of_an_idle_ensemble_is_kept_aside_and_can_be_served_again() {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_admin());
     let mut client = ensemble.open(3);
     let snapshots = [1, 2].map(|id| take_snapshot(&mut ensemble, id, "snapshot"));
-    assert_eq!(client.call(&Op::create("/only", b"", PERSISTENT)).err, 0);
+    client.create("/only");
 
     // Snapshot member 3 once its disk has the write, but before the session expires.
     let newest = wait::until("the disk had the commit", || {
@@ -155,20 +154,20 @@ fn last_write_of_an_idle_ensemble_is_kept_aside_and_can_be_served_again() {
 
     ensemble.kill_all();
     for (id, snapshot) in (1..).zip(snapshots) {
-        copy(&snapshot, &data_dir(&ensemble, id));
+        copy(&snapshot, &ensemble.data_dir(id));
         ensemble.start_member(id);
     }
     wait_until_served(&ensemble, 1);
 
-    copy(&newest, &data_dir(&ensemble, 3));
+    copy(&newest, &ensemble.data_dir(3));
     ensemble.start_member(3);
     wait_until_served(&ensemble, 3);
     ensemble.wait_for_metric(3, "corral_histories_aside", 1);
 
     // A single server can serve the data that was moved aside.
     let mut reader = Ensemble::prepare(&EnsembleOptions::members(1));
-    copy(&diverged_directory(&ensemble, 3), &data_dir(&reader, 1));
-    fs::write(data_dir(&reader, 1).join("myid"), "3").unwrap();
+    copy(&diverged_directory(&ensemble, 3), &reader.data_dir(1));
+    fs::write(reader.data_dir(1).join("myid"), "3").unwrap();
     run_on(&reader, 1, &["recover", "--force-new-ensemble", "--accept-data-loss"]);
     reader.start_all();
 
@@ -176,7 +175,7 @@ fn last_write_of_an_idle_ensemble_is_kept_aside_and_can_be_served_again() {
 }
 
 fn diverged_directory(ensemble: &Ensemble, id: usize) -> PathBuf {
-    let mut entries = fs::read_dir(data_dir(ensemble, id)).unwrap().map(|entry| entry.unwrap().path());
+    let mut entries = fs::read_dir(ensemble.data_dir(id)).unwrap().map(|entry| entry.unwrap().path());
     entries.find(|path| path.to_str().unwrap().contains("/diverged-")).unwrap()
 }
 
@@ -187,7 +186,7 @@ fn session_ids_differ_after_all_disks_were_restored() {
 
     let [first, second] = [(); 2].map(|()| {
         server.kill(1);
-        copy(&snapshot, &data_dir(&server, 1));
+        copy(&snapshot, &server.data_dir(1));
         server.start_all();
         [(); 20].map(|()| harness::Connection::open(server.address(1), 30_000).1.session)
     });

@@ -10,7 +10,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use harness::{Ensemble, EnsembleOptions, wait};
 
 use super::{check_znodes, create_znodes, log_dir, start_error, start_with_znodes};
-use crate::copies::{copy, data_dir};
+use crate::copies::copy;
 
 const ZNODES: usize = 20;
 
@@ -35,7 +35,7 @@ fn holds_state(file: &Path) -> bool {
 /// Deletes each file of a stopped server, one at a time. The server must then serve all znodes, or
 /// refuse to start and name the file, which is allowed only if it `holds_data`.
 fn check_each_file(mut server: Ensemble, holds_data: fn(&Path) -> bool) {
-    let data = data_dir(&server, 1);
+    let data = server.data_dir(1);
     let original = server.directory(1).join("original");
     copy(&data, &original);
 
@@ -74,7 +74,7 @@ fn crashed_server_needs_only_its_state_and_its_segments() {
 #[test]
 fn running_server_outlasts_the_loss_of_all_files_but_those_of_its_state() {
     let (mut server, _) = start_with_znodes(EnsembleOptions::members(1), ZNODES);
-    let files = files_in(&data_dir(&server, 1));
+    let files = files_in(&server.data_dir(1));
     for file in files.iter().filter(|file| !holds_state(file) && name_of(file) != "myid") {
         // The server deletes files too.
         let _ = fs::remove_file(file);
@@ -96,7 +96,7 @@ fn running_server_writes_its_deleted_state_again_from_memory() {
         server.start_all();
         create_znodes(&server, 1, ZNODES..2 * ZNODES);
 
-        let state = data_dir(&server, 1).join("state");
+        let state = server.data_dir(1).join("state");
         if deletes_directory {
             fs::remove_dir_all(&state).unwrap();
         } else {
@@ -120,7 +120,7 @@ fn running_server_writes_its_deleted_state_again_from_memory() {
 fn server_without_its_state_and_its_first_segment_is_not_told_to_begin_empty() {
     let (mut server, _) = start_with_znodes(EnsembleOptions::members(1), ZNODES);
     server.kill(1);
-    fs::remove_dir_all(data_dir(&server, 1).join("state")).unwrap();
+    fs::remove_dir_all(server.data_dir(1).join("state")).unwrap();
     fs::remove_file(files_in(&log_dir(&server, 1)).iter().filter(|file| is_segment(file)).min().unwrap())
         .unwrap();
 
@@ -156,7 +156,7 @@ fn files_of_a_running_server_do_not_look_old() {
     let (mut server, _) = start_with_znodes(EnsembleOptions::members(1), ZNODES);
     server.stop(1);
 
-    let dirs = ["log", "state"].map(|name| data_dir(&server, 1).join(name));
+    let dirs = ["log", "state"].map(|name| server.data_dir(1).join(name));
     let files = || dirs.iter().flat_map(|dir| files_in(dir));
     let long_ago = UNIX_EPOCH + Duration::from_secs(1_000_000_000);
     for file in files() {

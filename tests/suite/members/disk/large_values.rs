@@ -72,8 +72,7 @@ fn space_of_overwritten_values_returns_and_the_others_survive() {
     wait::until("the state had shrunk", || (state_bytes(&ensemble) < 4 * live).then_some(()));
 
     ensemble.kill(1);
-    ensemble.start_member(1);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(1);
     let mut client = ensemble.open(1);
     for (path, number) in paths {
         let data = client.call(&Op::get_data(&path, false)).data().0;

@@ -30,7 +30,7 @@ fn znode_data(number: usize) -> Vec<u8> {
 
 /// Creates znodes through a member. All must be acknowledged.
 fn create_znodes(ensemble: &Ensemble, member: usize, numbers: std::ops::Range<usize>) {
-    let (mut client, _) = Connection::open(ensemble.address(member), TIMEOUT_MS);
+    let mut client = ensemble.open(member);
     for number in numbers {
         let created = client.call(&Op::create(&format!("/filled-{number}"), &znode_data(number), PERSISTENT));
         assert_eq!(created.err, 0, "create {number}");
@@ -50,7 +50,7 @@ fn start_with_znodes(options: EnsembleOptions, znodes: usize) -> (Ensemble, usiz
 /// Checks that a member has all these znodes.
 #[track_caller]
 fn check_znodes(ensemble: &Ensemble, member: usize, numbers: std::ops::Range<usize>) {
-    let (mut client, _) = Connection::open(ensemble.address(member), TIMEOUT_MS);
+    let mut client = ensemble.open(member);
     client.call(&Op::sync("/"));
     for number in numbers {
         let read = client.call(&Op::get_data(&format!("/filled-{number}"), false));
@@ -103,7 +103,7 @@ fn stop_and_compare(ensemble: &mut Ensemble) {
 
     ensemble.stop_all();
     // Entries without a zxid change the digest too. This command compares at one log position.
-    let directories = ensemble.ids().map(|id| ensemble.directory(id).join("data"));
+    let directories = ensemble.ids().map(|id| ensemble.data_dir(id));
     let output = corral_command(&["digest"]).args(directories).output().unwrap();
     assert!(output.status.success(), "{}", output_text(&output));
 }
@@ -142,8 +142,7 @@ fn check_recovery(ensemble: &mut Ensemble, member: usize, numbers: std::ops::Ran
     let text = output_text(&recovered);
     assert!(text.contains("found: ") && text.contains("moved aside: "), "{text}");
 
-    ensemble.start_member(member);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(member);
     check_znodes(ensemble, member, numbers);
     stop_and_compare(ensemble);
 }
@@ -216,8 +215,7 @@ fn directories_are_synced_before_the_files_in_them_after_a_kill() {
 
     ensemble.kill(1);
     ensemble.record_syncs(1);
-    ensemble.start_member(1);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(1);
 
     let synced = ensemble.synced_files(1);
     for directory in ["/data/log", "/data/state"] {
@@ -236,8 +234,7 @@ fn lost_data_directory_is_restored_from_the_other_members() {
     fs::remove_dir_all(log_dir(&ensemble, lost)).unwrap();
     fs::remove_dir_all(ensemble.directory(lost).join("data/state")).unwrap();
 
-    ensemble.start_member(lost);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(lost);
     check_znodes(&ensemble, lost, 0..40);
     stop_and_compare(&mut ensemble);
 }
@@ -267,8 +264,7 @@ fn check_disk_failure(fault: DiskFault, part_of_path: &str, expected: &str) {
     check_znodes(&ensemble, leader, 0..130);
 
     ensemble.set_disk_fault(failing, None);
-    ensemble.start_member(failing);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(failing);
     check_znodes(&ensemble, failing, 0..130);
     stop_and_compare(&mut ensemble);
 }
@@ -365,7 +361,7 @@ fn failed_state_sync_stops_the_member() {
 #[test]
 fn leader_with_a_failing_disk_loses_no_acknowledged_write() {
     let (mut ensemble, leader) = start_with_znodes(EnsembleOptions::members(3).with_disk_faults(), 30);
-    let (mut client, _) = Connection::open(ensemble.address(leader % 3 + 1), TIMEOUT_MS);
+    let mut client = ensemble.open(leader % 3 + 1);
 
     ensemble.set_disk_fault(leader, Some((DiskFault::SyncError, "/data/log/")));
     let mut acknowledged = 30;
@@ -377,8 +373,7 @@ fn leader_with_a_failing_disk_loses_no_acknowledged_write() {
 
     assert_eq!(ensemble.wait_for_exit(leader).code(), Some(1));
     ensemble.set_disk_fault(leader, None);
-    ensemble.start_member(leader);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(leader);
     for id in ensemble.ids() {
         check_znodes(&ensemble, id, 0..60);
     }

@@ -3,9 +3,8 @@
 //! The reply to a write waits until the session's watches are replicated. That is the purpose of
 //! the creates of `/replicates-the-watch`.
 
-use harness::connection::ConnectRequest;
 use harness::watches::{ANY_WATCHER_TYPE, Watch};
-use harness::{Connection, Ensemble, Op};
+use harness::{Ensemble, Op};
 
 use super::{TIMEOUT_MS, assert_says, create, open, outrun_history, set, start, succeed};
 use crate::WRITE_PERMISSION;
@@ -73,7 +72,7 @@ fn event_waits_for_its_client_and_is_lost_with_its_session() {
     succeed(&mut writer, &[create("/a")]);
     assert_says(&expect(&ensemble, "/a", &id, "waiting"), &["disconnected"]);
 
-    let (mut watcher, _) = Connection::connect(ensemble.address(3), &ConnectRequest::resume(&response, 0));
+    let mut watcher = ensemble.reattach(3, &response, 0);
     assert_says(&expect(&ensemble, "/a", &id, "waiting"), &["first request"]);
     assert_eq!(watcher.call_with_events(&Op::sync("/")).0.len(), 1);
     assert_says(&expect(&ensemble, "/a", &id, "probably_discarded"), &["without listing"]);
@@ -101,7 +100,7 @@ fn event_beyond_the_history_is_possibly_lost_or_unknown() {
     let mut writer = ensemble.open(1);
     let zxid = format!("{:#x}", writer.call(&create("/a")).zxid);
     outrun_history(&mut writer);
-    let (mut watcher, _) = Connection::connect(ensemble.address(1), &ConnectRequest::resume(&response, 0));
+    let mut watcher = ensemble.reattach(1, &response, 0);
     succeed(&mut watcher, &[Op::sync("/")]);
 
     ensemble.wait_for_verdict(

@@ -36,8 +36,7 @@ fn start(members: usize, lines: &[&str]) -> Ensemble {
 
 fn restart(ensemble: &mut Ensemble, id: usize) {
     ensemble.stop(id);
-    ensemble.start_member(id);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(id);
 }
 
 /// Opens a session, and returns its id in the hexadecimal form that operators use.

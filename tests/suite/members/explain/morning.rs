@@ -152,12 +152,10 @@ fn member_without_records_asks_the_others() {
     // Leave member 1 with neither records nor an archive.
     ensemble.stop(1);
     ensemble.clear_data(1);
-    ensemble.start_member(1);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(1);
     ensemble.kill(1);
     let _absent = std::fs::remove_file(archive_of(&ensemble, 1));
-    ensemble.start_member(1);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(1);
 
     let question = ["explain", "event", "/config", "--session", "127.0.0.1"];
     ensemble.wait_for_verdict(1, &question, "session_ended");
@@ -196,8 +194,7 @@ fn archive_on_a_hung_full_or_damaged_disk_stops_no_request_and_no_start() {
     ensemble.set_disk_fault(1, None);
     let intact = std::fs::read(archive_of(&ensemble, 1)).unwrap();
     std::fs::write(archive_of(&ensemble, 1), [&[0xff; 5_000][..], b"\n", &intact, b"torn"].concat()).unwrap();
-    ensemble.start_member(1);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(1);
     ensemble.wait_for_line(1, &["lines of the archive cannot be read", "skipped=2"]);
     assert_says(&ensemble.ask(1, &["explain", "znode", "/first"]), &["by session"]);
 }

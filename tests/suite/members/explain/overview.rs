@@ -76,7 +76,7 @@ fn children_are_filtered_and_paged_in_both_orders() {
     let ensemble = Ensemble::start(&EnsembleOptions::members(1).with_admin());
     let mut client = ensemble.open(1);
     for path in ["/q", "/q/a", "/q/b", "/q/b1", "/q/bé", "/q/c"] {
-        assert_eq!(client.call(&Op::create(path, b"", PERSISTENT)).err, 0);
+        client.create(path);
     }
 
     for (query, names, next) in [

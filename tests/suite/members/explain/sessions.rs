@@ -93,8 +93,7 @@ fn failure_of_a_member_after_an_expiry_is_not_its_cause() {
     ensemble.stop(failing);
     assert_says(&ensemble.wait_for_verdict(other, &question, "unknown"), &["is not responding"]);
 
-    ensemble.start_member(failing);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(failing);
     ensemble.wait_for_verdict(failing, &question, "silent");
 }
 

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use harness::connection::ConnectRequest;
 use harness::persistent_watchers::PersistentWatchers;
 use harness::watches::Watch;
-use harness::{Connection, Ensemble, Op, output_text, run_corral};
+use harness::{Ensemble, Op, output_text, run_corral};
 use proto::limits::SESSIONS_PER_QUESTION_MAX;
 use serde_json::Value;
 
@@ -64,8 +63,7 @@ fn reconnect_without_the_watch_is_named_and_one_with_it_is_not() {
         let seen = client.call(&set("/")).zxid;
         client.disconnect();
 
-        let (mut client, _) =
-            Connection::connect(ensemble.address(3), &ConnectRequest::resume(&response, seen));
+        let mut client = ensemble.reattach(3, &response, seen);
         if lists_watch {
             succeed(&mut client, &[Op::set_watches2(seen, [&["/a"], &[], &[], &[], &[]])]);
         }
@@ -165,7 +163,7 @@ fn records_from_before_a_crash_prove_nothing_about_the_time_after_them() {
     succeed(&mut client, &[create("/a")]);
     restart(&mut ensemble, 1);
 
-    let (mut client, _) = Connection::connect(ensemble.address(1), &ConnectRequest::resume(&response, 0));
+    let mut client = ensemble.reattach(1, &response, 0);
     succeed(&mut client, &[Op::get_data("/a", true), set("/"), set("/a")]);
     ensemble.kill(1);
     ensemble.start_all();

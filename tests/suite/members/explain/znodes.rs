@@ -17,8 +17,7 @@ fn author_of_a_deletion_is_known_on_a_member_that_has_restarted() {
     );
 
     ensemble.stop(2);
-    ensemble.start_member(2);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(2);
 
     let answer = ensemble.wait_for_verdict(2, &["explain", "znode", "/a"], "deleted");
     assert_says(&answer, &[&id, "127.0.0.1 (claimed digest:bob)"]);
@@ -31,8 +30,7 @@ fn author_of_a_deletion_is_known_on_a_member_that_has_restarted() {
 
     for id in ensemble.ids() {
         ensemble.stop(id);
-        ensemble.start_member(id);
-        ensemble.wait_until_serving();
+        ensemble.start_and_wait(id);
     }
     let deletion = ensemble.ask(2, &["explain", "znode", "/", "--recursive"])["changes"][0].clone();
     assert_eq!([&deletion["path"], &deletion["session"]], ["/a", id.as_str()]);

@@ -26,20 +26,13 @@ fn multi_read(opcode: i32, path: &str, times: usize) -> Op {
     Op { opcode: opcode::MULTI_READ, ..Op::multi(&vec![read; times]) }
 }
 
-/// Checks that a multi succeeded. The body of a failed one begins with an error, whatever its
-/// header says.
-#[track_caller]
-fn check_multi_succeeded(multi: &Reply) {
-    assert!(multi.err == 0 && !multi.body.starts_with(&[0xff; 4]), "the multi failed");
-}
-
 #[test]
 fn multi_read_with_a_huge_reply_ends_the_connection() {
     // ZooKeeper runs out of memory.
     let mut target = Target::corral();
     let mut attacker = target.open_session();
     assert_eq!(attacker.call(&Op::create("/l", &vec![7; 1_000_000], PERSISTENT)).err, 0);
-    assert_eq!(attacker.call(&Op::create("/p", b"", PERSISTENT)).err, 0);
+    attacker.create("/p");
     let children: Vec<Op> =
         (0..1_000).map(|n| Op::create(&format!("/p/{n:0100}"), b"", PERSISTENT)).collect();
     assert_eq!(attacker.call(&Op::multi(&children)).err, 0);
@@ -88,7 +81,7 @@ fn repeated_checks_of_a_long_acl_do_not_block_the_member() {
     assert_eq!(reply.err, 0);
     assert!(reply.body.len() > 50_000 * 60, "{}", reply.body.len());
     let checks: Vec<Op> = (0..50_000).map(|_| Op::check("/l", 0)).collect();
-    check_multi_succeeded(&attacker.call(&Op::multi(&checks)));
+    attacker.succeed(&Op::multi(&checks));
 
     target.check("long ACLs");
 }
@@ -116,12 +109,12 @@ fn changes_below_a_large_znode_use_bounded_memory() {
 fn unread_child_lists_use_bounded_memory() {
     let mut target = Target::standalone();
     let mut attacker = target.open_session();
-    assert_eq!(attacker.call(&Op::create("/p", b"", PERSISTENT)).err, 0);
+    attacker.create("/p");
 
     for batch in 0..20 {
         let creates: Vec<Op> =
             (0..1_000).map(|n| Op::create(&format!("/p/{batch}-{n}"), b"", PERSISTENT)).collect();
-        check_multi_succeeded(&attacker.call(&Op::multi(&creates)));
+        attacker.succeed(&Op::multi(&creates));
     }
 
     // Request 8,000 replies, each with 20,000 children.
@@ -147,7 +140,7 @@ fn credentials_of_a_connection_are_limited() {
     // Each write in the log includes the client's identities, so long ones would be logged every
     // time.
     let mut attacker = target.open_session();
-    assert_eq!(attacker.call(&Op::create("/open", b"", PERSISTENT)).err, 0);
+    attacker.create("/open");
     let long = |n: usize| [format!("{n}").into_bytes(), vec![b'u'; 900_000], b":password".to_vec()].concat();
     let digests = |client: &mut Connection| {
         let identities = client.call(&Op { opcode: opcode::WHO_AM_I, ..Op::ping() }).identities();
@@ -213,7 +206,7 @@ fn multi_with_many_expanding_acls_is_rejected() {
     };
 
     let few: Vec<Op> = (0..10).map(create).collect();
-    check_multi_succeeded(&attacker.call(&Op::multi(&few)));
+    attacker.succeed(&Op::multi(&few));
     let many: Vec<Op> = (0..1_900).map(create).collect();
     let errors = attacker.call(&Op::multi(&many)).multi_errors();
     assert_eq!(errors.iter().find(|error| **error != 0), Some(&INVALID_ACL));
@@ -238,7 +231,7 @@ fn changes_of_a_znode_with_a_long_acl_use_bounded_memory() {
     assert_eq!(attacker.call(&create).err, 0);
 
     let sets = vec![Op::set_data("/x", b"", -1); 30_000];
-    check_multi_succeeded(&attacker.call(&Op::multi(&sets)));
+    attacker.succeed(&Op::multi(&sets));
 
     // The history of these changes is written to disk with the next write.
     for _ in 0..3 {
@@ -253,11 +246,11 @@ fn repeated_quota_setup_is_throttled() {
     // ZooKeeper counts for minutes.
     let mut target = Target::corral();
     let mut attacker = target.open_session();
-    assert_eq!(attacker.call(&Op::create("/a", b"", PERSISTENT)).err, 0);
+    attacker.create("/a");
     for batch in 0..20 {
         let creates: Vec<Op> =
             (0..1_000).map(|n| Op::create(&format!("/a/{batch}-{n}"), b"", PERSISTENT)).collect();
-        check_multi_succeeded(&attacker.call(&Op::multi(&creates)));
+        attacker.succeed(&Op::multi(&creates));
     }
 
     for path in ["/zookeeper/quota/a", "/zookeeper/quota/a/zookeeper_limits"] {
@@ -267,7 +260,7 @@ fn repeated_quota_setup_is_throttled() {
     // Each new `zookeeper_stats` znode makes the member count all znodes below `/a`.
     let stats = "/zookeeper/quota/a/zookeeper_stats";
     let setup = [Op::create(stats, b"", PERSISTENT), Op::delete(stats)];
-    check_multi_succeeded(&attacker.call(&Op::multi(&setup)));
+    attacker.succeed(&Op::multi(&setup));
     let reply = attacker.call(&Op::multi(&setup.iter().cloned().cycle().take(6_000).collect::<Vec<_>>()));
     assert_eq!(reply.multi_errors().iter().find(|error| **error != 0), Some(&SYSTEM_ERROR));
 
@@ -278,9 +271,9 @@ fn repeated_quota_setup_is_throttled() {
 fn repeated_watch_in_one_list_sends_each_missed_event_once() {
     let mut target = Target::standalone();
     let mut attacker = target.open_session();
-    assert_eq!(attacker.call(&Op::create("/x", b"", PERSISTENT)).err, 0);
+    attacker.create("/x");
     let sets = vec![Op::set_data("/x", b"", -1); 1_000];
-    check_multi_succeeded(&attacker.call(&Op::multi(&sets)));
+    attacker.succeed(&Op::multi(&sets));
 
     let same = vec!["/x"; 150_000];
     let xid = attacker.send(&Op::set_watches2(0, [&[], &[], &[], &same, &[]])).unwrap();

@@ -49,7 +49,7 @@ fn unread_replies_use_bounded_memory() {
 fn large_batch_of_pipelined_requests_is_answered_in_order() {
     let mut target = Target::standalone();
     let mut attacker = target.open_session();
-    assert_eq!(attacker.call(&Op::create("/many", b"", PERSISTENT)).err, 0);
+    attacker.create("/many");
 
     let mut all = BytesMut::new();
     for number in 0..20_000 {
@@ -185,7 +185,7 @@ fn huge_watch_lists_are_accepted_and_freed() {
     }
     target.check("very many watches");
 
-    assert_eq!(attacker.call(&Op::create("/absent", b"", PERSISTENT)).err, 0);
+    attacker.create("/absent");
     assert_eq!(attacker.call(&Op::ping()).err, 0);
     attacker.send(&Op::create("/absent/77", b"", PERSISTENT)).unwrap();
     let mut events = Vec::new();

@@ -110,7 +110,7 @@ fn reply_to(connection: &mut Connection, op: &Op, what: &str) -> harness::connec
 #[track_caller]
 fn connect_and_create(target: &Target) -> Connection {
     let mut attacker = target.open_session();
-    assert_eq!(attacker.call(&Op::create("/x", b"", PERSISTENT)).err, 0);
+    attacker.create("/x");
     attacker
 }
 

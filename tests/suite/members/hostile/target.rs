@@ -8,7 +8,6 @@ use bytes::{BufMut, BytesMut};
 use harness::codes::DATA_CHANGED;
 use harness::connection::{ConnectRequest, Reply};
 pub(crate) use harness::connection::{encode_connect_request, encode_request as framed};
-use harness::op::flags::PERSISTENT;
 use harness::watches::Watch;
 use harness::{Connection, Ensemble, EnsembleOptions, Op, Packet, is_apache, wait};
 use proto::jute::frame;
@@ -48,7 +47,7 @@ impl Target {
         let pid = ensemble.pid(1).unwrap();
 
         let (mut witness, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
-        assert_eq!(witness.call(&Op::create("/witness", b"", PERSISTENT)).err, 0);
+        witness.create("/witness");
         assert_eq!(witness.call(&Watch::Recursive.set_request("/witness")).err, 0);
 
         let mut target = Self { ensemble, pid, initial_memory: 0, witness, witness_writes: 0 };

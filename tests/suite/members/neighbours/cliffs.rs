@@ -6,7 +6,7 @@
 use harness::Op;
 use proto::request::ZnodeCounters;
 
-use super::{create, start, status, succeed};
+use super::{create, start, status};
 
 #[test]
 fn value_list_and_counter_are_named_from_80_percent_and_also_after_a_restart() {
@@ -24,28 +24,26 @@ fn value_list_and_counter_are_named_from_80_percent_and_also_after_a_restart() {
 
     // Stop one step below each threshold. A failed multi must not count.
     let mut client = ensemble.open(1);
-    succeed(&mut client, ["/value", "/list", "/queue"].map(create));
-    succeed(
-        &mut client,
+    client.succeed_all(["/value", "/list", "/queue"].map(create));
+    client.succeed_all(
         (0..79).map(|number| create(&child(number))).chain([value(79_999), Op::raise_counters(&counter)]),
     );
     let last = [value(80_000), create(&child(79)), create("/queue/item")];
     client.call(&Op::multi(&[&last[..], &[Op::check("/", 9)]].concat()));
     assert_eq!(named(&ensemble), [false; 3]);
 
-    succeed(&mut client, last);
+    client.succeed_all(last);
     assert_eq!(named(&ensemble), [true; 3]);
     ensemble.stop(1);
     ensemble.start_all();
     assert_eq!(named(&ensemble), [true; 3]);
 
     let mut client = ensemble.open(1);
-    succeed(
-        &mut client,
+    client.succeed_all(
         (80..110).map(|number| create(&child(number))).chain([Op::get_children("/list", false)]),
     );
     ensemble.wait_for_line(1, &["larger than jute.maxbuffer", "/list"]);
-    succeed(&mut client, (79..110).map(|number| Op::delete(&child(number))));
-    succeed(&mut client, [value(79_999), Op::delete("/queue/item"), Op::delete("/queue"), create("/queue")]);
+    client.succeed_all((79..110).map(|number| Op::delete(&child(number))));
+    client.succeed_all([value(79_999), Op::delete("/queue/item"), Op::delete("/queue"), create("/queue")]);
     assert_eq!(named(&ensemble), [false; 3]);
 }

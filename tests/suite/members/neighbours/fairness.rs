@@ -6,7 +6,7 @@ use harness::connection::encode_request;
 use harness::tree::pipeline;
 use harness::{Op, wait};
 
-use super::{create, start, succeed};
+use super::{create, start};
 
 #[test]
 fn large_write_gets_its_turn_beside_a_client_that_has_written_alone() {
@@ -36,7 +36,7 @@ fn small_write_overtakes_large_ones_which_all_succeed_in_their_order() {
     let ensemble = start(1, "maxClientCnxns=0");
     let mut probe_client = ensemble.open(1);
     let mut writers = Vec::from_iter((0..WRITERS).map(|_| ensemble.open(1)));
-    succeed(&mut probe_client, [create("/a")]);
+    probe_client.succeed_all([create("/a")]);
 
     let multi = Op::multi(&vec![Op::set_data("/a", b"", -1); 5_000]);
     writers.iter_mut().for_each(|writer| drop(writer.send(&multi)));

@@ -8,7 +8,7 @@ mod reserve;
 mod shares;
 
 use harness::op::flags::PERSISTENT;
-use harness::{Connection, Ensemble, EnsembleOptions, Op};
+use harness::{Ensemble, EnsembleOptions, Op};
 
 fn start(members: usize, line: &str) -> Ensemble {
     let options = EnsembleOptions::members(members).with_admin().with_config_line("maxSessionTimeout=600000");
@@ -17,13 +17,6 @@ fn start(members: usize, line: &str) -> Ensemble {
 
 fn create(path: &str) -> Op {
     Op::create(path, b"", PERSISTENT)
-}
-
-#[track_caller]
-fn succeed(client: &mut Connection, requests: impl IntoIterator<Item = Op>) {
-    for request in requests {
-        assert_eq!(client.call(&request).err, 0);
-    }
 }
 
 fn status(ensemble: &Ensemble, id: usize) -> String {

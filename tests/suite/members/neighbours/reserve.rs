@@ -13,7 +13,7 @@ use harness::op::flags::{EPHEMERAL, SEQUENTIAL};
 use harness::tree::pipeline;
 use harness::{Connection, Ensemble, EnsembleOptions, Op};
 
-use super::{create, start, status, succeed};
+use super::{create, start, status};
 
 /// The memory limit. A writer's share of the reserve is 1/640 of it, and that of an address or a
 /// subtree is 1/40.
@@ -44,7 +44,7 @@ fn leak(client: &mut Connection, parent: &str) -> usize {
 /// Starts members whose memory the client at `127.0.0.2` has filled below `/apps/leaky`.
 fn start_full(members: usize) -> Ensemble {
     let ensemble = start(members, "corral.memoryMaxMiB=8");
-    succeed(&mut ensemble.open(1), ["/apps", "/apps/leaky", "/apps/good", "/other", "/third"].map(create));
+    ensemble.open(1).succeed_all(["/apps", "/apps/leaky", "/apps/good", "/other", "/third"].map(create));
     assert!(leak(&mut open_from(&ensemble, 1, 2), "/apps/leaky") > LIMIT_BYTES * 9 / 10);
     ensemble
 }
@@ -61,7 +61,7 @@ fn others_take_locks_for_ever_and_the_leak_stays_stopped_in_a_new_session_and_un
 
     // Together these locks take several shares, but each one is released with its session.
     for _ in 0..50 {
-        succeed(&mut open_from(&ensemble, id, 3), [lock("/apps/good"), Op::close_session()]);
+        open_from(&ensemble, id, 3).succeed_all([lock("/apps/good"), Op::close_session()]);
     }
 
     ensemble.kill(leader);
@@ -70,7 +70,7 @@ fn others_take_locks_for_ever_and_the_leak_stays_stopped_in_a_new_session_and_un
     let mut leaky = open_from(&ensemble, id, 2);
     let mixed = pipeline(&mut leaky, &["/apps/leaky", "/other", "/apps/leaky", "/other"].map(lock)).unwrap();
     assert_eq!(Vec::from_iter(mixed.iter().map(|reply| reply.err)), [SYSTEM_ERROR, 0, SYSTEM_ERROR, 0]);
-    succeed(&mut open_from(&ensemble, id, 3), [lock("/apps/good"), Op::set_data("/apps/good", b"green", -1)]);
+    open_from(&ensemble, id, 3).succeed_all([lock("/apps/good"), Op::set_data("/apps/good", b"green", -1)]);
 
     let status = status(&ensemble, id);
     assert!(
@@ -83,7 +83,7 @@ fn others_take_locks_for_ever_and_the_leak_stays_stopped_in_a_new_session_and_un
 fn new_session_at_a_distant_follower_uses_the_reserve_at_once() {
     let options = EnsembleOptions::members(3).with_relays().with_config_line("corral.memoryMaxMiB=8");
     let ensemble = Ensemble::start(&options);
-    succeed(&mut ensemble.open(1), ["/leaky", "/good"].map(create));
+    ensemble.open(1).succeed_all(["/leaky", "/good"].map(create));
     leak(&mut open_from(&ensemble, 1, 2), "/leaky");
 
     // The follower's next write overtakes the acknowledgements of its session.
@@ -93,7 +93,7 @@ fn new_session_at_a_distant_follower_uses_the_reserve_at_once() {
         ensemble.relay(leader, other).unwrap().set_round_trip(Duration::from_millis(40));
     }
     for _ in 0..3 {
-        succeed(&mut open_from(&ensemble, follower, 3), [lock("/good"), Op::close_session()]);
+        open_from(&ensemble, follower, 3).succeed_all([lock("/good"), Op::close_session()]);
     }
 }
 
@@ -118,7 +118,7 @@ fn second_leak_gets_one_share_and_a_whole_fleet_only_a_part_of_the_reserve() {
     let leaked = Vec::from_iter((3..30).map(|host| leak(&mut open_from(&ensemble, 1, host), "/other")));
     assert!((1..=LIMIT_BYTES / 640).contains(&leaked[0]), "{leaked:?}");
     assert!(leaked.iter().sum::<usize>() <= LIMIT_BYTES / 40 && leaked.ends_with(&[0]), "{leaked:?}");
-    succeed(&mut open_from(&ensemble, 1, 99), [lock("/third")]);
+    open_from(&ensemble, 1, 99).succeed_all([lock("/third")]);
 }
 
 #[test]
@@ -128,15 +128,15 @@ fn bytes_that_one_client_adds_and_another_removes_return_to_the_first() {
 
     for _ in 0..200 {
         // The first child makes its parent larger, and the deletion of the last one smaller.
-        succeed(&mut first, [create("/apps/good/first")]);
-        succeed(&mut second, [create("/apps/good/second")]);
-        succeed(&mut first, [Op::delete("/apps/good/first")]);
-        succeed(&mut second, [Op::delete("/apps/good/second")]);
+        first.succeed_all([create("/apps/good/first")]);
+        second.succeed_all([create("/apps/good/second")]);
+        first.succeed_all([Op::delete("/apps/good/first")]);
+        second.succeed_all([Op::delete("/apps/good/second")]);
     }
 
     for _ in 0..200 {
-        succeed(&mut first, [Op::set_data("/apps/good", &[7; 500], -1)]);
-        succeed(&mut second, [Op::set_data("/apps/good", b"", -1)]);
+        first.succeed_all([Op::set_data("/apps/good", &[7; 500], -1)]);
+        second.succeed_all([Op::set_data("/apps/good", b"", -1)]);
     }
     assert!(leak(&mut first, "/apps/good") <= LIMIT_BYTES / 640);
 }

@@ -14,7 +14,7 @@ use harness::tree::pipeline;
 use harness::watches::Watch;
 use harness::{Connection, Op, wait};
 
-use super::{create, start, succeed};
+use super::{create, start};
 
 const TIMEOUT_MS: i32 = 600_000;
 const VALUE_BYTES: usize = 1_000_000;
@@ -25,8 +25,8 @@ fn slow_readers_of_large_values_delay_no_other_read_and_no_reconnect() {
     let ensemble = start(1, "corral.memoryMaxMiB=204");
     let (mut client, session) = Connection::open(ensemble.address(1), TIMEOUT_MS);
     let value = vec![7; VALUE_BYTES];
-    succeed(&mut client, (0..READERS).map(|number| Op::create(&format!("/{number}"), &value, PERSISTENT)));
-    succeed(&mut client, [Op::create("/config", &value[..100_000], PERSISTENT)]);
+    client.succeed_all((0..READERS).map(|number| Op::create(&format!("/{number}"), &value, PERSISTENT)));
+    client.succeed_all([Op::create("/config", &value[..100_000], PERSISTENT)]);
 
     let is_done = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -49,16 +49,15 @@ fn slow_readers_of_large_values_delay_no_other_read_and_no_reconnect() {
         }
 
         ensemble.wait_for_metric_in(1, "response_bytes", (READERS * VALUE_BYTES) as i64..);
-        succeed(&mut client, [Op::get_data("/0", false)]);
+        client.succeed_all([Op::get_data("/0", false)]);
         ensemble.wait_for_metric_in(1, "corral_client_buffer_bytes", ..1 << 20);
 
         // After these writes only the replies hold the old values, and seventeen of them exhaust
         // the pool.
-        succeed(&mut client, (0..READERS).map(|number| Op::set_data(&format!("/{number}"), &value, -1)));
-        succeed(&mut client, [Op::get_data("/config", false), Op::get_data("/0", false)]);
-        let (mut returned, _) =
-            Connection::connect(ensemble.address(1), &ConnectRequest::resume(&session, 0));
-        succeed(&mut returned, [Op::ping()]);
+        client.succeed_all((0..READERS).map(|number| Op::set_data(&format!("/{number}"), &value, -1)));
+        client.succeed_all([Op::get_data("/config", false), Op::get_data("/0", false)]);
+        let mut returned = ensemble.reattach(1, &session, 0);
+        returned.succeed_all([Op::ping()]);
         ensemble.wait_for_metric_in(1, "corral_client_buffer_bytes", (READERS * VALUE_BYTES) as i64..);
     });
 }
@@ -92,7 +91,7 @@ fn slow_uploads_delay_no_fast_one() {
 
         ensemble.wait_for_metric_in(1, "corral_client_buffer_bytes", 31 << 20..);
         assert_eq!(client.call(&write).stat().version, 1, "the fast write waited for a slow one");
-        succeed(&mut client, [Op::multi(&vec![Op::set_data("/", b"", -1); 4_000])]);
+        client.succeed_all([Op::multi(&vec![Op::set_data("/", b"", -1); 4_000])]);
     });
 }
 
@@ -101,7 +100,7 @@ fn clients_with_one_thread_read_and_write_many_large_values() {
     const VALUES: usize = 20;
     let ensemble = start(1, "corral.memoryMaxMiB=204");
     let write = Op::set_data("/", &vec![7; VALUE_BYTES], -1);
-    succeed(&mut ensemble.open(1), [Op::create("/source", &vec![7; VALUE_BYTES], PERSISTENT)]);
+    ensemble.open(1).succeed_all([Op::create("/source", &vec![7; VALUE_BYTES], PERSISTENT)]);
     let requests = [vec![Op::get_data("/source", false); VALUES], vec![write; VALUES]].concat();
 
     std::thread::scope(|scope| {
@@ -126,15 +125,15 @@ fn cache_that_pauses_in_its_catch_up_leaves_others_their_pipelines() {
     let ensemble = start(1, "globalOutstandingLimit=500\ncorral.syncDelayMs=10");
     let mut writer = ensemble.open(1);
     let path = format!("/{}", "x".repeat(1_000));
-    succeed(&mut writer, [Op::create(&path, b"", PERSISTENT), Op::set_data("/", &[7; 1_000], -1)]);
+    writer.succeed_all([Op::create(&path, b"", PERSISTENT), Op::set_data("/", &[7; 1_000], -1)]);
 
     let (mut cache, session) = Connection::open(ensemble.address(1), TIMEOUT_MS);
-    succeed(&mut cache, [Watch::Recursive.set_request(&path)]);
+    cache.succeed_all([Watch::Recursive.set_request(&path)]);
     let seen = cache.call(&create("/other")).zxid;
     cache.disconnect();
-    succeed(&mut writer, vec![Op::multi(&vec![Op::set_data(&path, b"", -1); 500]); 8]);
+    writer.succeed_all(vec![Op::multi(&vec![Op::set_data(&path, b"", -1); 500]); 8]);
 
-    let (mut cache, _) = Connection::connect(ensemble.address(1), &ConnectRequest::resume(&session, seen));
+    let mut cache = ensemble.reattach(1, &session, seen);
     cache.write(&encode_request(1, &Op::get_data("/", false)).repeat(1_000)).unwrap();
     wait::until("the cache's reads waited", || {
         (ensemble.metric(1, "outstanding_requests") > 500).then_some(())
@@ -150,9 +149,9 @@ fn cache_that_pauses_in_its_catch_up_leaves_others_their_pipelines() {
 fn endless_list_of_the_same_watches_takes_no_endless_memory() {
     let ensemble = start(1, "corral.memoryMaxMiB=4");
     let (_, session) = Connection::open(ensemble.address(1), TIMEOUT_MS);
-    let (mut client, _) = Connection::connect(ensemble.address(1), &ConnectRequest::resume(&session, 0));
+    let mut client = ensemble.reattach(1, &session, 0);
     let list = Op::set_watches(0, [&[], &[&format!("/{:060000}", 0)], &[]]);
-    succeed(&mut client, vec![list; 400]);
+    client.succeed_all(vec![list; 400]);
 
     // The member has not kept the list, so it cannot tell which events a login would reveal.
     assert_eq!(client.call(&Op::auth("digest", b"late:secret")).err, 0);
@@ -183,7 +182,7 @@ fn lock_of_a_dead_client_ends_beside_slow_uploads() {
     });
 
     let (mut holder, _) = Connection::open(ensemble.address(1), 4_000);
-    succeed(&mut holder, [Op::create("/lock", b"", EPHEMERAL)]);
+    holder.succeed_all([Op::create("/lock", b"", EPHEMERAL)]);
     holder.write(&write[..100_000]).unwrap();
     drop(holder);
 

@@ -18,7 +18,7 @@ use std::process::{Command, Stdio};
 use harness::containers::run_successfully;
 use harness::{Ensemble, EnsembleOptions, corral_binary, corral_command, output_text, wait};
 
-use super::{assert_refuses, create, exists, force_new_ensemble};
+use super::{create, exists, force_new_ensemble};
 
 const BACKUP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/data/fixtures/backup-format-1");
 
@@ -48,13 +48,12 @@ fn data_of_zookeeper_is_not_served_as_an_empty_tree() {
         fs::create_dir_all(file.parent().unwrap()).unwrap();
         fs::write(&file, "").unwrap();
 
-        assert_refuses(
-            &mut ensemble,
+        ensemble.assert_start_fails(
             1,
-            &format!(
+            &[&format!(
                 "{} contains ZooKeeper data. Convert it with `corral import`",
                 file.parent().unwrap().display()
-            ),
+            )],
         );
         fs::remove_file(file).unwrap();
     }
@@ -70,7 +69,7 @@ fn single_server_starts_only_with_the_log_that_has_its_last_writes() {
 
     set_log_dir(&ensemble, "moved");
     let old = path(&ensemble, "data/log");
-    assert_refuses(&mut ensemble, 1, &format!("The log was in {}", old.display()));
+    ensemble.assert_start_fails(1, &[&format!("The log was in {}", old.display())]);
 
     fs::create_dir(path(&ensemble, "moved")).unwrap();
     fs::rename(old, path(&ensemble, "moved/log")).unwrap();
@@ -84,7 +83,7 @@ fn single_server_starts_only_with_the_log_that_has_its_last_writes() {
     ensemble.kill(1);
 
     set_log_dir(&ensemble, "moved");
-    assert_refuses(&mut ensemble, 1, "is not the one that the state was last used with");
+    ensemble.assert_start_fails(1, &["is not the one that the state was last used with"]);
 
     set_log_dir(&ensemble, "new");
     start_and_find(&mut ensemble, "/second");
@@ -151,7 +150,7 @@ fn start_names_a_command_that_is_still_writing() {
     let staging = fs::File::open(ensemble.directory(1).join("data/state.new")).unwrap();
     staging.lock().unwrap();
 
-    assert_refuses(&mut ensemble, 1, "another process is writing");
+    ensemble.assert_start_fails(1, &["another process is writing"]);
 }
 
 /// The runbooks empty a member in this way, so the forced ensemble must not come back.
@@ -160,11 +159,10 @@ fn removal_of_log_and_state_cancels_an_installation() {
     let mut ensemble = member_with_a_ready_log();
     shell(&ensemble, "rm -r data/log data/state");
 
-    assert_refuses(&mut ensemble, 1, "state.new is from an import, a restore or a recovery");
+    ensemble.assert_start_fails(1, &["state.new is from an import, a restore or a recovery"]);
 
     shell(&ensemble, "rm -r data/state.new");
-    ensemble.start_member(1);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(1);
     assert!(!exists(&ensemble, 1, "/first"));
 }
 
@@ -177,8 +175,7 @@ fn import_that_finds_no_files_leaves_the_member_free_to_start_empty() {
     let import = corral_command(&["import"]).arg(ensemble.directory(1).join("zoo.cfg")).output().unwrap();
 
     assert!(!import.status.success(), "{}", output_text(&import));
-    ensemble.start_member(1);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(1);
 }
 
 #[test]
@@ -292,8 +289,7 @@ fn command_that_dies_at_any_rename_leaves_whole_data() {
 
         // It can also be emptied.
         shell(&ensemble, "rm -r data; cp -a crashed data; rm -rf data/log data/state data/state.new");
-        ensemble.start_member(1);
-        ensemble.wait_until_serving();
+        ensemble.start_and_wait(1);
         assert!(!exists(&ensemble, 1, "/first"), "an emptied member has data after rename {rename}");
         ensemble.kill(1);
 
@@ -369,7 +365,7 @@ fn logs_that_all_voters_had_lost_can_be_restored() {
 #[test]
 fn unwritable_directory_is_reported_with_the_command_that_helps() {
     let ensemble = Ensemble::prepare(&EnsembleOptions::members(1));
-    let data = ensemble.directory(1).join("data");
+    let data = ensemble.data_dir(1);
     fs::set_permissions(&data, fs::Permissions::from_mode(0o555)).unwrap();
 
     let mut command = Command::new("setpriv");

@@ -81,8 +81,7 @@ fn member_that_has_missed_more_than_a_snapshot_costs_receives_one() {
     ensemble.wait_for_metric_in(leader, "corral_log_purged", 20..);
 
     ensemble.kill(6 - leader - absent);
-    ensemble.start_member(absent);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(absent);
     create(&ensemble, leader, "/after");
     assert!(exists(&ensemble, absent, "/value"));
     ensemble.wait_for_line(absent, &["the state was replaced by a snapshot"]);

@@ -16,28 +16,18 @@ mod server_lines;
 pub(crate) mod slips;
 
 use harness::containers::run_successfully;
-use harness::op::flags::PERSISTENT;
 use harness::{Ensemble, Op, corral_command, output_text, run_corral, wait};
 
 const TIMEOUT_MS: i32 = 60_000;
 
 #[track_caller]
 fn create(ensemble: &Ensemble, id: usize, path: &str) {
-    assert_eq!(ensemble.open(id).call(&Op::create(path, b"", PERSISTENT)).err, 0);
+    ensemble.open(id).create(path);
 }
 
 #[track_caller]
 fn exists(ensemble: &Ensemble, id: usize, path: &str) -> bool {
     ensemble.open(id).call(&Op::exists(path, false)).err == 0
-}
-
-/// Starts a member that must refuse to serve, with this text in its last log line.
-#[track_caller]
-fn assert_refuses(ensemble: &mut Ensemble, id: usize, text: &str) {
-    ensemble.start_member(id);
-    assert!(!ensemble.wait_until_serving_or_exited(id), "member {id} serves");
-    let log = ensemble.log(id);
-    assert!(log.lines().last().unwrap().contains(text), "`{text}` does not end\n{log}");
 }
 
 #[track_caller]
@@ -49,14 +39,10 @@ fn force_new_ensemble(ensemble: &Ensemble, id: usize) {
 /// Waits until `corral status` at this member prints all these parts, and returns its text.
 #[track_caller]
 fn wait_for_status(ensemble: &Ensemble, id: usize, parts: &[&str]) -> String {
-    let mut text = String::new();
-    let found = wait::within(wait::TIMEOUT, || {
+    wait::for_text(parts, || {
         let output = run_corral(&["status", "--server", &ensemble.address(id).to_string()]);
-        text = Vec::from_iter(output_text(&output).split_whitespace()).join(" ");
-        parts.iter().all(|part| text.contains(part)).then_some(())
-    });
-    assert!(found.is_some(), "{parts:?} are not in\n{text}");
-    text
+        Vec::from_iter(output_text(&output).split_whitespace()).join(" ")
+    })
 }
 
 /// The exit status of `corral health` with this option.

@@ -304,7 +304,7 @@ fn probes_take_the_option_server_like_the_other_commands() {
 #[test]
 fn log_names_the_data_directory_and_the_timeout_of_an_expired_session() {
     let ensemble = Ensemble::start(&EnsembleOptions::members(1).with_quick_timers());
-    ensemble.wait_for_line(1, &["Corral starts", ensemble.directory(1).join("data").to_str().unwrap()]);
+    ensemble.wait_for_line(1, &["Corral starts", ensemble.data_dir(1).to_str().unwrap()]);
 
     let _silent = Connection::open(ensemble.address(1), 1_500);
     ensemble.wait_for_line(1, &["expiring session", "timeout_ms=1500", "127.0.0.1"]);

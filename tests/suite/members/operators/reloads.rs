@@ -161,8 +161,7 @@ fn advice_after_a_forced_ensemble_keeps_its_new_writes() {
     create(&ensemble, 1, "/before");
     ensemble.kill_all();
     force_new_ensemble(&ensemble, 1);
-    ensemble.start_member(1);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(1);
     create(&ensemble, 1, "/after");
 
     let status = wait_for_status(&ensemble, 1, &["has not joined yet", "with empty directories"]);

@@ -14,7 +14,7 @@ use harness::{
     Connection, Ensemble, EnsembleOptions, Load, Op, accepts_sessions, output_text, run_corral, wait,
 };
 
-use super::{TIMEOUT_MS, assert_refuses, create, exists, force_new_ensemble};
+use super::{TIMEOUT_MS, create, exists, force_new_ensemble};
 use crate::starts::{set_members, start_with};
 
 /// Writes that every session must complete before and after a change.
@@ -39,8 +39,7 @@ fn restart_with(ensemble: &mut Ensemble, id: usize, members: &[usize]) {
 pub(super) fn read_config(ensemble: &Ensemble, id: usize) -> Option<String> {
     let request = ConnectRequest::new(5_000);
     let (mut client, _) = Connection::try_connect(ensemble.address(id), &request, wait::TIMEOUT).ok()?;
-    client.send(&Op::get_data("/zookeeper/config", false)).ok()?;
-    let harness::Packet::Reply(reply) = client.receive().ok()? else { return None };
+    let reply = client.try_call(&Op::get_data("/zookeeper/config", false))?;
     Some(String::from_utf8(reply.data().0?.to_vec()).unwrap())
 }
 
@@ -272,8 +271,7 @@ fn single_server_becomes_three_members_and_keeps_its_sessions() {
 
         ensemble.kill(1);
         ensemble.wait_until_serving();
-        let (mut client, _) =
-            Connection::connect(ensemble.address(2), &ConnectRequest::resume(&session, zxid));
+        let mut client = ensemble.reattach(2, &session, zxid);
         assert_eq!(client.call(&Op::delete("/lock")).err, 0);
     }
 }
@@ -284,7 +282,7 @@ fn copies_of_a_single_server_do_not_lead() {
     create(&ensemble, 1, "/old");
     ensemble.stop(1);
 
-    let [original, copy] = [1, 2].map(|id| ensemble.directory(id).join("data"));
+    let [original, copy] = [1, 2].map(|id| ensemble.data_dir(id));
     let directories = ["log", "state"];
     assert!(
         Command::new("cp")
@@ -315,11 +313,10 @@ fn member_becomes_a_single_server_only_by_force() {
     ensemble.stop_all();
 
     set_members(&ensemble, 1, &[]);
-    assert_refuses(&mut ensemble, 1, "the voters [1, 2, 3]");
+    ensemble.assert_start_fails(1, &["the voters [1, 2, 3]"]);
 
     force_new_ensemble(&ensemble, 1);
-    ensemble.start_member(1);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(1);
     assert!(exists(&ensemble, 1, "/old"));
 }
 
@@ -349,8 +346,7 @@ fn observer_needs_a_line_in_its_own_file_only() {
 
     // Member 4's own server line is the last one.
     ensemble.set_config(4, &format!("{}:observer\n", ensemble.config(4).trim_end()));
-    ensemble.start_member(4);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(4);
     wait_for_members(&mut ensemble, &[1, 2, 3]);
 
     ensemble.kill(ensemble.wait_for_leader());
@@ -360,8 +356,7 @@ fn observer_needs_a_line_in_its_own_file_only() {
     // The leader forgets it while it is down, and adds it again when it returns.
     ensemble.kill(4);
     ensemble.wait_for_line(ensemble.wait_for_leader(), &["removing members"]);
-    ensemble.start_member(4);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(4);
     create(&ensemble, 4, "/new");
 }
 

@@ -6,7 +6,6 @@ use std::fs;
 use std::net::TcpListener;
 
 use harness::certificates::Certificates;
-use harness::ensemble::Lookup;
 use harness::{Ensemble, EnsembleOptions, output_text, run_corral, wait};
 
 fn options() -> EnsembleOptions {
@@ -16,12 +15,10 @@ fn options() -> EnsembleOptions {
 /// Waits until the first three lines of the status at this member contain `text`.
 #[track_caller]
 pub(crate) fn wait_for_headline(ensemble: &Ensemble, id: usize, text: &str) {
-    let mut status = String::new();
-    let found = wait::within(wait::TIMEOUT / 4, || {
-        status = output_text(&run_corral(&["status", "--server", &ensemble.address(id).to_string()]));
-        status.lines().take(3).any(|line| line.contains(text)).then_some(())
+    wait::for_text(&[text], || {
+        let status = output_text(&run_corral(&["status", "--server", &ensemble.address(id).to_string()]));
+        Vec::from_iter(status.lines().take(3)).join("\n")
     });
-    assert!(found.is_some(), "member {id} never said `{text}`:\n{status}");
 }
 
 #[test]
@@ -57,16 +54,10 @@ fn copied_myid_is_named() {
     wait_for_headline(&ensemble, 1, "`myid`");
 }
 
-/// Edits the configuration of one member.
-fn edit(ensemble: &Ensemble, id: usize, old: &str, new: &str) {
-    assert!(ensemble.config(id).contains(old), "no `{old}` in:\n{}", ensemble.config(id));
-    ensemble.set_config(id, &ensemble.config(id).replace(old, new));
-}
-
 #[test]
 fn forgotten_server_line_is_named() {
     let mut ensemble = Ensemble::prepare(&options());
-    edit(&ensemble, 2, "server.3=", "#server.3=");
+    ensemble.edit_config(2, "server.3=", "#server.3=");
 
     ensemble.ids().for_each(|id| ensemble.start_member(id));
     wait_for_headline(&ensemble, 1, "the server lines differ");
@@ -89,10 +80,7 @@ fn assert_start_fails(mistake: impl FnOnce(&Ensemble), cause: &str) {
     let mut ensemble = Ensemble::prepare(&options());
     mistake(&ensemble);
 
-    ensemble.start_member(1);
-    assert!(!ensemble.wait_for_exit(1).success());
-    let log = ensemble.log(1);
-    assert!(log.lines().last().unwrap().contains(cause), "{log}");
+    ensemble.assert_start_fails(1, &[cause]);
 }
 
 #[test]

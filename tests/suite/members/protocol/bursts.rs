@@ -71,9 +71,8 @@ fn writes_share_fsyncs_whatever_stands_between_them() {
         let ops = round.iter().cycle().take(WRITES * round.len());
 
         let before = ensemble.metric(follower, FSYNCS);
-        for (xid, op) in send_at_once(&mut client, ops.clone().cloned()).zip(ops) {
+        for xid in client.send_at_once(ops.cloned()) {
             let reply = client.expect_reply();
-            let xid = if op.opcode == Op::ping().opcode { PING_XID } else { xid };
             assert_eq!((reply.xid, reply.err), (xid, 0), "{name}");
         }
         (name, ensemble.metric(follower, FSYNCS) - before)
@@ -96,7 +95,7 @@ fn watch_between_writes_fires_for_exactly_those_before_its_removal() {
         Op::remove_watches("/", ANY_WATCHER_TYPE),
         set.clone(),
     ];
-    let mut xids = send_at_once(&mut client, round.iter().cycle().take(100).cloned());
+    let mut xids = client.send_at_once(round.iter().cycle().take(100).cloned());
 
     let mut last_zxid = 0;
     // Only the third request of each round, the write between add and remove, causes an event.
@@ -107,8 +106,7 @@ fn watch_between_writes_fires_for_exactly_those_before_its_removal() {
         last_zxid = next_reply(&mut client, &mut xids).zxid;
     }
 
-    let (mut client, _) =
-        Connection::connect(ensemble.address(2), &ConnectRequest::resume(&session, last_zxid));
+    let mut client = ensemble.reattach(2, &session, last_zxid);
     assert_eq!(client.call_with_events(&set).0, [], "the watch has returned");
 }
 
@@ -157,8 +155,7 @@ fn watches_of_consecutive_reads_share_fsyncs_and_are_replicated_without_a_write(
     // The client lists no watches, so the leader knows only those that were replicated.
     let leader = ensemble.wait_for_leader();
     ensemble.kill(follower);
-    let (mut client, _) =
-        Connection::connect(ensemble.address(leader), &ConnectRequest::resume(&session, last_zxid));
+    let mut client = ensemble.reattach(leader, &session, last_zxid);
     let creates: Vec<Op> = paths.iter().map(|path| Op::create(path, b"", PERSISTENT)).collect();
     let (events, _) = client.call_with_events(&Op::multi(&creates));
     assert_eq!(events, paths.into_iter().map(|path| (CREATED, path)).collect::<Vec<_>>());
@@ -179,7 +176,7 @@ fn client_that_reads_late_receives_all_large_replies_in_order() {
         let get = Op::get_data("/large", false);
         [Op::create(&format!("/large/{number}"), b"", PERSISTENT), get.clone(), get]
     };
-    let mut xids = send_at_once(&mut client, (1..=ROUNDS).flat_map(round));
+    let mut xids = client.send_at_once((1..=ROUNDS).flat_map(round));
     // The replies have 100 MB, so the member fills the socket and must hold the rest back.
     std::thread::sleep(Duration::from_secs(1));
 
@@ -203,11 +200,11 @@ fn credentials_in_a_burst_apply_only_to_the_reads_after_them() {
     let mut owner = ensemble.open(follower);
     assert_eq!(owner.call(&credentials).err, 0);
     assert_eq!(owner.call(&Op::create_with_acl("/secret", ALL_PERMISSIONS, "auth", "")).err, 0);
-    create(&mut owner, "/open", "");
+    owner.create("/open");
 
     let mut client = ensemble.open(follower);
     let pairs = || (0..PAIRS).flat_map(|_| [Op::set_data("/open", b"", -1), Op::get_data("/secret", false)]);
-    let mut xids = send_at_once(&mut client, pairs().chain([credentials]).chain(pairs()));
+    let mut xids = client.send_at_once(pairs().chain([credentials]).chain(pairs()));
 
     let mut next_error = || next_reply(&mut client, &mut xids).err;
     for pair in 0..PAIRS {
@@ -225,11 +222,11 @@ fn fsyncs_for_pairs_of_set_and_get(pairs: i32, watch: bool) -> i64 {
     let ensemble = Ensemble::start(&three_members().with_config_line("corral.syncDelayMs=2"));
     let follower = ensemble.follower();
     let mut client = ensemble.open(follower);
-    create(&mut client, "/a", "");
+    client.create("/a");
     let fsyncs_before = ensemble.metric(follower, FSYNCS);
 
     let pair = |number: i32| [Op::set_data("/a", &number.to_be_bytes(), -1), Op::get_data("/a", watch)];
-    let mut xids = send_at_once(&mut client, (1..=pairs).flat_map(pair));
+    let mut xids = client.send_at_once((1..=pairs).flat_map(pair));
 
     for number in 1..=pairs {
         if watch && number > 1 {
@@ -247,17 +244,6 @@ fn fsyncs_for_pairs_of_set_and_get(pairs: i32, watch: bool) -> i64 {
 /// The leader must not change, because an election costs fsyncs.
 fn three_members() -> EnsembleOptions {
     EnsembleOptions::members(3).with_slow_elections()
-}
-
-/// Sends the requests with one write to the socket. Returns their xids.
-pub(super) fn send_at_once(
-    client: &mut Connection,
-    ops: impl Iterator<Item = Op>,
-) -> std::vec::IntoIter<i32> {
-    let (xids, frames): (Vec<_>, Vec<_>) =
-        (1_000..).zip(ops).map(|(xid, op)| (xid, encode_request(xid, &op))).unzip();
-    client.write(&frames.concat()).unwrap();
-    xids.into_iter()
 }
 
 /// Reads the next message, which must be the reply with the next of these xids.

@@ -1,13 +1,12 @@
 //! Tests connect requests, frames, and the order of replies.
 
-use bytes::Bytes;
-use harness::codes::{MALFORMED, NO_NODE, NODE_EXISTS, UNIMPLEMENTED};
+use harness::codes::{NO_NODE, NODE_EXISTS, UNIMPLEMENTED};
 use harness::connection::{ConnectRequest, encode_connect_request};
 use harness::op::flags::{PERSISTENT, SEQUENTIAL};
 use harness::{Connection, Ensemble, EnsembleOptions, Op, is_apache};
 use proto::jute::write::Writer;
 
-use super::{TIMEOUT_MS, create, start_standalone};
+use super::{TIMEOUT_MS, start_standalone};
 
 #[test]
 fn connect_response_has_the_form_of_the_request() {
@@ -80,9 +79,9 @@ fn pipelined_requests_are_answered_in_order_on_every_member() {
     for member in ensemble.ids() {
         let mut connection = ensemble.open(member);
         let root = format!("/pipeline{member}");
-        create(&mut connection, &root, "");
+        connection.create(&root);
         let counter = format!("{root}/counter");
-        create(&mut connection, &counter, "");
+        connection.create(&counter);
 
         // The xid of each request, with the error code that its reply must have.
         let mut expected: Vec<(i32, i32)> = Vec::new();

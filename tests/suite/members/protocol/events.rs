@@ -65,7 +65,7 @@ fn event_of_own_write_precedes_its_reply_and_comes_once() {
 
     // Both one-shot watches have fired, so further changes send no event.
     assert_eq!(connection.call(&Op::set_data("/a", b"1", -1)).err, 0);
-    create(&mut connection, "/a/b", "");
+    connection.create("/a/b");
 
     // A data watch and a child watch on a deleted znode cause only one event.
     connection.call(&Op::get_data("/a/b", true));
@@ -84,9 +84,8 @@ fn new_watch_is_found_by_the_next_pipelined_request() {
 
     // One write, so that the member answers all of them together.
     let ops = [Op::exists("/a", true), check.clone(), remove, check];
-    let requests: Vec<u8> = (1..).zip(&ops).flat_map(|(xid, op)| encode_request(xid, op)).collect();
-    connection.write(&requests).unwrap();
-    assert_eq!(ops.map(|_| connection.expect_reply().err), [NO_NODE, 0, 0, NO_WATCHER]);
+    let errors = connection.send_at_once(ops).map(|_| connection.expect_reply().err);
+    assert_eq!(Vec::from_iter(errors), [NO_NODE, 0, 0, NO_WATCHER]);
 }
 
 #[test]
@@ -104,8 +103,8 @@ fn persistent_watch_reports_every_change() {
     }
 
     for root in ["/p", "/r"] {
-        create(&mut writer, root, "");
-        create(&mut writer, &format!("{root}/child"), "");
+        writer.create(root);
+        writer.create(&format!("{root}/child"));
         writer.call(&Op::set_data(&format!("{root}/child"), b"1", -1));
         writer.call(&Op::set_data(root, b"1", -1));
         writer.call(&Op::set_data(root, b"2", -1));

@@ -7,8 +7,7 @@ use harness::op::flags::{EPHEMERAL, PERSISTENT};
 use harness::{Connection, Ensemble, EnsembleOptions, Op, wait};
 use proto::limits::{CHILDREN_PER_LOCK_MAX, ENDING_ITEMS_MAX};
 
-use super::bursts::send_at_once;
-use super::{TIMEOUT_MS, create, start_standalone};
+use super::{TIMEOUT_MS, start_standalone};
 
 /// The number of large sessions. A member ends only so many watches and ephemerals at a time
 /// ([`ENDING_ITEMS_MAX`]), and each session has a quarter of that.
@@ -19,7 +18,7 @@ const SESSIONS: usize = 32;
 fn start_large_sessions(timeout_ms: i32) -> (Ensemble, Connection, Vec<Connection>) {
     let ensemble = Ensemble::start(&EnsembleOptions::members(1).with_sync_delay(Duration::from_millis(100)));
     let (mut other, _) = Connection::open(ensemble.address(1), 2 * TIMEOUT_MS);
-    create(&mut other, "/sessions", "");
+    other.create("/sessions");
 
     let mut sessions: Vec<_> =
         (0..SESSIONS).map(|_| Connection::open(ensemble.address(1), timeout_ms).0).collect();
@@ -27,7 +26,7 @@ fn start_large_sessions(timeout_ms: i32) -> (Ensemble, Connection, Vec<Connectio
         sessions.iter_mut().chain([&mut other]).for_each(|client| drop(client.call(&Op::ping())));
         let client = &mut sessions[number];
         let watches = (1..ENDING_ITEMS_MAX / 4).map(|number| Op::exists(&format!("/{number}"), true));
-        send_at_once(client, watches).for_each(|_| drop(client.expect_reply()));
+        client.send_at_once(watches).for_each(|_| drop(client.expect_reply()));
     }
 
     for (number, client) in sessions.iter_mut().enumerate() {
@@ -81,7 +80,7 @@ fn large_sessions_that_expire_together_all_end() {
 fn long_list_shows_exactly_the_writes_before_it() {
     let ensemble = start_standalone();
     let (mut client, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
-    create(&mut client, "/queue", "");
+    client.create("/queue");
 
     let create_child = |name: &str| Op::create(&format!("/queue/{name}"), b"", PERSISTENT);
     let mut expected: BTreeSet<String> =
@@ -96,7 +95,7 @@ fn long_list_shows_exactly_the_writes_before_it() {
         let old = expected.pop_first().unwrap();
         let list = Op::get_children("/queue", false);
         let delete = Op::delete(&format!("/queue/{old}"));
-        send_at_once(&mut client, [delete, list.clone(), create_child(&new), list].into_iter());
+        client.send_at_once([delete, list.clone(), create_child(&new), list]);
         for added in [None, Some(new)] {
             assert_eq!(client.expect_reply().err, 0);
             expected.extend(added);

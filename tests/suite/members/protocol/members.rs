@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::BufMut;
 use harness::{Connection, Ensemble, Op, wait};
 
-use super::{create, start_standalone};
+use super::start_standalone;
 
 /// Returns the CPU time that a process has used.
 fn cpu_time(process: u32) -> Duration {
@@ -31,7 +31,7 @@ fn idle_members_use_little_cpu() {
 fn four_letter_words_are_answered_without_affecting_sessions() {
     let ensemble = Ensemble::start_three();
     let mut client = ensemble.open(1);
-    create(&mut client, "/words", "");
+    client.create("/words");
 
     for id in ensemble.ids() {
         assert_eq!(ensemble.four_letter(id, "ruok").unwrap(), "imok");
@@ -64,7 +64,7 @@ fn four_letter_words_are_answered_without_affecting_sessions() {
     word.put_slice(b"xyzw");
     unknown_word.write(&word).unwrap();
     unknown_word.expect_disconnect();
-    create(&mut client, "/words/still", "");
+    client.create("/words/still");
 }
 
 #[test]

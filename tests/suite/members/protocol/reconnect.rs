@@ -3,7 +3,7 @@
 use harness::codes::{CHILDREN_CHANGED, CREATED, DATA_CHANGED, DELETED, NO_NODE};
 use harness::connection::ConnectRequest;
 use harness::op::flags::PERSISTENT;
-use harness::watches::Watch;
+use harness::watches::{ReconnectBehavior, Watch};
 use harness::{Connection, Ensemble, EnsembleOptions, Op, Packet, is_apache};
 
 use super::{TIMEOUT_MS, create};
@@ -11,126 +11,63 @@ use super::{TIMEOUT_MS, create};
 /// The xid with which the C client sends its watches.
 const SET_WATCHES_XID: i32 = -8;
 
-/// A watch that a reconnecting client sends, and the events that it must receive.
-struct WatchCase {
-    name: &'static str,
-    /// The kind of watch, which selects one of the lists of `setWatches2`.
-    watch: Watch,
-    path: &'static str,
-    expected: &'static [(i32, &'static str)],
-    /// A change after the reconnect, and the event that it must cause.
-    next_change: Option<(Op, i32, &'static str)>,
-}
-
 #[test]
 fn set_watches_returns_the_missed_events() {
     let ensemble = Ensemble::start_three();
     let mut writer = ensemble.open(1);
     for path in ["/same", "/changed", "/deleted", "/more-children", "/present"] {
-        create(&mut writer, path, "");
+        writer.create(path);
     }
     let seen = writer.call(&Op::exists("/", false)).zxid;
     writer.call(&Op::set_data("/changed", b"1", -1));
     writer.call(&Op::delete("/deleted"));
-    create(&mut writer, "/more-children/one", "");
+    writer.create("/more-children/one");
 
     let set = |path: &str| Op::set_data(path, b"2", -1);
+    let create = |path| Op::create(path, b"", PERSISTENT);
+
+    // A watch, the events that it has missed, and a later change with the event that it must cause.
     let rows = [
-        WatchCase {
-            name: "data, unchanged",
-            watch: Watch::Data,
-            path: "/same",
-            expected: &[],
-            next_change: Some((set("/same"), DATA_CHANGED, "/same")),
-        },
-        WatchCase {
-            name: "data, changed",
-            watch: Watch::Data,
-            path: "/changed",
-            expected: &[(DATA_CHANGED, "/changed")],
-            next_change: None,
-        },
-        WatchCase {
-            name: "data, deleted",
-            watch: Watch::Data,
-            path: "/deleted",
-            expected: &[(DELETED, "/deleted")],
-            next_change: None,
-        },
-        WatchCase {
-            name: "exist, present",
-            watch: Watch::Exists,
-            path: "/present",
-            expected: &[(CREATED, "/present")],
-            next_change: None,
-        },
-        WatchCase {
-            name: "exist, missing",
-            watch: Watch::Exists,
-            path: "/missing",
-            expected: &[],
-            next_change: Some((Op::create("/missing", b"", PERSISTENT), CREATED, "/missing")),
-        },
-        WatchCase {
-            name: "child, unchanged",
-            watch: Watch::Child,
-            path: "/same",
-            expected: &[],
-            next_change: Some((Op::create("/same/one", b"", PERSISTENT), CHILDREN_CHANGED, "/same")),
-        },
-        WatchCase {
-            name: "child, changed",
-            watch: Watch::Child,
-            path: "/more-children",
-            expected: &[(CHILDREN_CHANGED, "/more-children")],
-            next_change: None,
-        },
-        WatchCase {
-            name: "child, deleted",
-            watch: Watch::Child,
-            path: "/deleted",
-            expected: &[(DELETED, "/deleted")],
-            next_change: None,
-        },
-        WatchCase {
-            name: "persistent",
-            watch: Watch::Persistent,
-            path: "/same",
-            // Changes that the cases above have made.
-            expected: &[(DATA_CHANGED, "/same"), (CHILDREN_CHANGED, "/same")],
-            next_change: Some((set("/same"), DATA_CHANGED, "/same")),
-        },
-        WatchCase {
-            name: "recursive",
-            watch: Watch::Recursive,
-            path: "/more-children",
-            expected: &[(CREATED, "/more-children/one")],
-            next_change: Some((set("/more-children/one"), DATA_CHANGED, "/more-children/one")),
-        },
+        (Watch::Data, "/same", vec![], Some((set("/same"), DATA_CHANGED, "/same"))),
+        (Watch::Data, "/changed", vec![(DATA_CHANGED, "/changed")], None),
+        (Watch::Data, "/deleted", vec![(DELETED, "/deleted")], None),
+        (Watch::Exists, "/present", vec![(CREATED, "/present")], None),
+        (Watch::Exists, "/missing", vec![], Some((create("/missing"), CREATED, "/missing"))),
+        (Watch::Child, "/same", vec![], Some((create("/same/one"), CHILDREN_CHANGED, "/same"))),
+        (Watch::Child, "/more-children", vec![(CHILDREN_CHANGED, "/more-children")], None),
+        (Watch::Child, "/deleted", vec![(DELETED, "/deleted")], None),
+        // It has missed the changes that the rows above have made.
+        (
+            Watch::Persistent,
+            "/same",
+            vec![(DATA_CHANGED, "/same"), (CHILDREN_CHANGED, "/same")],
+            Some((set("/same"), DATA_CHANGED, "/same")),
+        ),
+        (
+            Watch::Recursive,
+            "/more-children",
+            vec![(CREATED, "/more-children/one")],
+            Some((set("/more-children/one"), DATA_CHANGED, "/more-children/one")),
+        ),
     ];
 
-    for (member, row) in rows.into_iter().enumerate().map(|(index, row)| (index % 3 + 1, row)) {
+    for (member, (watch, path, missed, next_change)) in (1..=3).cycle().zip(rows) {
+        let name = format!("{watch:?} on {path}");
         let mut reconnected = ensemble.open(member);
         reconnected.call(&Op::sync("/"));
-        let mut lists: [&[&str]; 5] = [&[]; 5];
-        let path = [row.path];
-        lists[row.watch as usize] = &path;
-        let op = if row.watch.is_one_shot() {
-            Op::set_watches(seen, [lists[0], lists[1], lists[2]])
-        } else {
-            Op::set_watches2(seen, lists)
-        };
-
+        let behavior =
+            if watch.is_one_shot() { ReconnectBehavior::SetWatches } else { ReconnectBehavior::SetWatches2 };
+        let op = behavior.request(seen, [(watch, path)]).unwrap();
         reconnected.send_as(SET_WATCHES_XID, &op).unwrap();
-        for &(kind, path) in row.expected {
-            assert_eq!(reconnected.expect_event(), (kind, path.to_owned()), "{}", row.name);
+        for (kind, path) in missed {
+            assert_eq!(reconnected.expect_event(), (kind, path.to_owned()), "{name}");
         }
         let reply = reconnected.expect_reply();
-        assert_eq!((reply.xid, reply.err, reply.body.len()), (SET_WATCHES_XID, 0, 0), "{}", row.name);
+        assert_eq!((reply.xid, reply.err, reply.body.len()), (SET_WATCHES_XID, 0, 0), "{name}");
 
-        if let Some((change, kind, path)) = row.next_change {
-            assert_eq!(writer.call(&change).err, 0, "{}", row.name);
-            assert_eq!(reconnected.expect_event(), (kind, path.to_owned()), "{}", row.name);
+        if let Some((change, kind, path)) = next_change {
+            assert_eq!(writer.call(&change).err, 0, "{name}");
+            assert_eq!(reconnected.expect_event(), (kind, path.to_owned()), "{name}");
         }
     }
 }
@@ -152,7 +89,7 @@ fn check_reconnect(sends_watches: bool) {
     let mut ensemble = Ensemble::start(&EnsembleOptions::corral(3));
     let mut writer = ensemble.open(1);
     for path in ["/remade", "/family", "/kept"] {
-        create(&mut writer, path, "");
+        writer.create(path);
     }
 
     let (mut original, response) = Connection::connect(ensemble.address(2), &ConnectRequest::new(TIMEOUT_MS));
@@ -165,20 +102,19 @@ fn check_reconnect(sends_watches: bool) {
         assert_eq!(original.call(&Watch::Persistent.set_request("/family")).err, 0);
         assert_eq!(original.call(&Watch::Recursive.set_request("/family")).err, 0);
         // A write is acknowledged after all watches set before it are replicated.
-        create(&mut original, "/mark", "");
+        original.create("/mark");
     }
     let seen = original.call(&Op::exists("/kept", false)).zxid;
     ensemble.kill(2);
 
     assert_eq!(writer.call(&Op::delete("/remade")).err, 0);
     create(&mut writer, "/remade", "again");
-    create(&mut writer, "/came-and-went", "");
+    writer.create("/came-and-went");
     assert_eq!(writer.call(&Op::delete("/came-and-went")).err, 0);
-    create(&mut writer, "/family/child", "");
+    writer.create("/family/child");
     let last = writer.call(&Op::set_data("/family/child", b"1", -1)).zxid;
 
-    let (mut reconnected, _) =
-        Connection::connect(ensemble.address(3), &ConnectRequest::resume(&response, seen));
+    let mut reconnected = ensemble.reattach(3, &response, seen);
     let xid = if sends_watches {
         let data: &[&str] = &["/remade", "/kept"];
         let exist: &[&str] = &["/came-and-went"];

@@ -5,7 +5,7 @@ use harness::connection::create_with_acl_entries;
 use harness::op::flags::PERSISTENT;
 use harness::{Connection, Ensemble, Op};
 
-use super::{create, read_data, start_standalone};
+use super::{read_data, start_standalone};
 use crate::ALL_PERMISSIONS;
 
 /// The xid of `auth` requests and their replies.
@@ -48,7 +48,7 @@ fn multi_is_atomic() {
 fn read_after_sync_shows_writes_of_other_members() {
     let ensemble = Ensemble::start_three();
     let mut clients: Vec<Connection> = ensemble.ids().map(|id| ensemble.open(id)).collect();
-    create(&mut clients[0], "/synced", "");
+    clients[0].create("/synced");
 
     for round in 0..harness::size(30, 150) {
         let value = round.to_string();

@@ -13,8 +13,6 @@ use harness::op::flags::EPHEMERAL;
 use harness::session::Session;
 use harness::{Connection, Ensemble, EnsembleOptions, Op, wait};
 
-use super::bursts::send_at_once;
-
 const LONG_MS: i32 = 120_000;
 
 fn options(members: usize) -> EnsembleOptions {
@@ -73,7 +71,7 @@ fn clients_keep_their_sessions_through_a_backlog_that_outlasts_their_timeout() {
             scope.spawn(move || {
                 let (mut client, session) = Connection::open(address, 6_000);
                 let ops = [Op::set_data("/", b"", -1), between].into_iter().cycle().take(400);
-                send_at_once(&mut client, ops).for_each(|_| assert_eq!(client.expect_reply().err, 0));
+                client.send_at_once(ops).for_each(|_| assert_eq!(client.expect_reply().err, 0));
                 assert_eq!(
                     Connection::connect(address, &ConnectRequest::resume(&session, 0)).1.session,
                     session.session

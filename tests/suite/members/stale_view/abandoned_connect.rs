@@ -11,7 +11,7 @@ use harness::connection::{ConnectRequest, encode_connect_request};
 use harness::op::flags::SEQUENTIAL;
 use harness::{Connection, Ensemble, Op};
 
-use super::{TIMEOUT_MS, connect, eventually, open, options, start, try_call};
+use super::{TIMEOUT_MS, connect, eventually, open, options, start};
 
 /// A wrongly made proposal races with the close of its connection, so each test provokes many.
 const ROUNDS: usize = 4;
@@ -75,7 +75,7 @@ fn abandoned_connect_request_takes_no_session() {
         frozen.resume(&mut ensemble);
 
         let write = Op::create("/working-", b"", SEQUENTIAL);
-        let replies = working.iter_mut().map(|connection| try_call(connection, &write));
+        let replies = working.iter_mut().map(|connection| connection.try_call(&write));
         let lost = replies.filter(|reply| reply.as_ref().is_none_or(|reply| reply.err != 0)).count();
         assert_eq!(lost, 0, "working connections lost their sessions");
     }

@@ -47,8 +47,7 @@ fn correct_with_restarts(ensemble: &mut Ensemble) {
     for id in ensemble.ids() {
         ensemble.stop(id);
         ensemble.shift_clock(id, 0);
-        ensemble.start_member(id);
-        ensemble.wait_until_serving();
+        ensemble.start_and_wait(id);
     }
 }
 

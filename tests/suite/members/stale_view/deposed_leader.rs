@@ -15,7 +15,7 @@ use harness::connection::{ConnectRequest, PendingConnect};
 use harness::op::flags::{EPHEMERAL_SEQUENTIAL, SEQUENTIAL};
 use harness::{Connection, Ensemble, EnsembleOptions, Op, corral_command};
 
-use super::{WAIT_MAX, connect, create, next_reply, open, options, start};
+use super::{WAIT_MAX, connect, create, open, options, start};
 
 const ROUNDS: usize = 3;
 
@@ -80,7 +80,7 @@ fn check_sync(members: usize) {
 
         // The error code of the next reply, or `None` if the member has disconnected.
         let mut next_error =
-            || sent.as_ref().ok().and_then(|_| next_reply(&mut reader)).map(|reply| reply.err);
+            || sent.as_ref().ok().and_then(|_| reader.reply_or_disconnect()).map(|reply| reply.err);
         let sync = next_error();
         let read = next_error();
         assert_ne!((sync, read), (Some(0), Some(NO_NODE)), "a read after sync missed {path}");

@@ -12,7 +12,7 @@ use harness::connection::ConnectRequest;
 use harness::op::flags::EPHEMERAL;
 use harness::{Connection, Ensemble, EnsembleOptions, Op};
 
-use super::{connect, eventually, open, options, start, try_call};
+use super::{connect, eventually, open, options, start};
 
 /// The leader rounds deadlines up to a tick. A long tick would often hide a late disconnect.
 const TICK_MS: u64 = 250;
@@ -34,12 +34,12 @@ const FOLLOWER: usize = 3;
 fn outlives_its_znode(holder: &mut Connection, majority: &mut Connection, path: &str) -> bool {
     let mut next_ping = Instant::now() + PING_INTERVAL;
     eventually("the client was disconnected or its znode was deleted", || {
-        let is_gone = try_call(majority, &Op::exists(path, false)).is_some_and(|reply| reply.err == NO_NODE);
+        let is_gone = majority.try_call(&Op::exists(path, false)).is_some_and(|reply| reply.err == NO_NODE);
         if !is_gone && Instant::now() < next_ping {
             return None;
         }
         next_ping += PING_INTERVAL;
-        let is_connected = try_call(holder, &Op::ping()).is_some();
+        let is_connected = holder.try_call(&Op::ping()).is_some();
         (is_gone || !is_connected).then_some(is_connected)
     })
 }
@@ -81,9 +81,8 @@ fn follower_at_400_ms_disconnects_its_clients_before_their_ephemeral_znodes_go()
         let (mut holder, _) = connect(ensemble.address(FOLLOWER), &ConnectRequest::new(SESSION_TIMEOUT_MS));
 
         // The sync makes sure that a missing znode is a deleted one.
-        let holds = try_call(&mut holder, &Op::create(&path, b"", EPHEMERAL))
-            .is_some_and(|reply| reply.err == 0)
-            && try_call(&mut majority, &Op::sync("/")).is_some();
+        let holds = holder.try_call(&Op::create(&path, b"", EPHEMERAL)).is_some_and(|reply| reply.err == 0)
+            && majority.try_call(&Op::sync("/")).is_some();
         holding.fetch_add(1, Ordering::SeqCst);
         holds.then(|| outlives_its_znode(&mut holder, &mut majority, &path))
     };

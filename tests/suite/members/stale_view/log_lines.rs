@@ -89,8 +89,7 @@ fn logs_say_who_leads_and_why() {
         }
         assert!(has_cause, "no member has logged {cause}");
 
-        ensemble.start_member(old);
-        ensemble.wait_until_serving();
+        ensemble.start_and_wait(old);
         ensemble.wait_for_line(old, &["Corral starts", &format!("member={old} version="), "voters=\"1="]);
         ensemble.wait_for_line(old, &["serving clients after_ms="]);
     }

@@ -15,9 +15,9 @@ mod stalled_follower;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use harness::connection::{ConnectRequest, Reply};
+use harness::connection::ConnectRequest;
 use harness::op::flags::PERSISTENT;
-use harness::{ConnectResponse, Connection, Ensemble, EnsembleOptions, Op, Packet, ServerKind, wait};
+use harness::{ConnectResponse, Connection, Ensemble, EnsembleOptions, Op, wait};
 
 /// Session timeout that outlasts every fault of these tests.
 const TIMEOUT_MS: i32 = 60_000;
@@ -66,24 +66,6 @@ fn create(ensemble: &Ensemble, id: usize, path: &str) -> i64 {
     let reply = open(ensemble, id).0.call(&Op::create(path, b"", PERSISTENT));
     assert_eq!(reply.err, 0, "create {path} at member {id}");
     reply.zxid
-}
-
-/// The next reply, or `None` if the member closes the connection.
-#[track_caller]
-fn next_reply(connection: &mut Connection) -> Option<Reply> {
-    match connection.receive_within(WAIT_MAX) {
-        Ok(Packet::Reply(reply)) => Some(reply),
-        Ok(event) => panic!("expected a reply, received {event:?}"),
-        Err(error) if error.kind() == std::io::ErrorKind::TimedOut => panic!("no reply and no disconnect"),
-        Err(_) => None,
-    }
-}
-
-/// The reply to a request, or `None` if the member closes the connection.
-#[track_caller]
-fn try_call(connection: &mut Connection, op: &Op) -> Option<Reply> {
-    connection.send(op).ok()?;
-    next_reply(connection)
 }
 
 /// Whether the member has logged a warning with this text.

@@ -4,7 +4,7 @@ use harness::codes::NO_NODE;
 use harness::op::flags::{EPHEMERAL, PERSISTENT};
 use harness::{Ensemble, EnsembleOptions, Op};
 
-use super::{eventually, has_warned, open, options, start, try_call};
+use super::{eventually, has_warned, open, options, start};
 
 /// Largest message that reaches the member. Heartbeats are smaller.
 const MTU: usize = 1_400;
@@ -39,7 +39,7 @@ fn check(ensemble: &Ensemble, leader: usize, member: usize, synced: &str) {
     assert_eq!(owner.call(&Op::create("/large", &[b'x'; 10 * MTU], PERSISTENT)).err, 0);
     assert_eq!(owner.call(&Op::close_session()).err, 0);
     eventually("the member disconnected the client that still reads the released lock", || {
-        try_call(&mut reader, &Op::exists("/lock", false)).is_none().then_some(())
+        reader.try_call(&Op::exists("/lock", false)).is_none().then_some(())
     });
     assert_eq!(ensemble.four_letter(member, "isro").unwrap(), "null", "the member must not serve");
     eventually("the member warned", || has_warned(ensemble, member, "not serving clients").then_some(()));

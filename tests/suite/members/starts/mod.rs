@@ -9,7 +9,7 @@ use std::fs;
 
 use harness::{Ensemble, EnsembleOptions, accepts_sessions, output_text, run_corral, wait};
 
-use crate::copies::{copy, create, data_dir, run_on, tree};
+use crate::copies::{copy, create, tree};
 
 const ALL: [usize; 3] = [1, 2, 3];
 
@@ -46,9 +46,8 @@ pub(crate) fn wait_for_cause(ensemble: &Ensemble, id: usize, parts: &[&str]) {
     ensemble.wait_for_line(id, parts);
     let address = ensemble.address(id).to_string();
     for command in [["status", "--server", &address], ["health", "--in-sync", &address]] {
-        wait::until(&format!("{command:?} said {parts:?}"), || {
-            let text = Vec::from_iter(output_text(&run_corral(&command)).split_whitespace()).join(" ");
-            parts.iter().all(|part| text.contains(part)).then_some(())
+        wait::for_text(parts, || {
+            Vec::from_iter(output_text(&run_corral(&command)).split_whitespace()).join(" ")
         });
     }
 }
@@ -58,7 +57,7 @@ fn three_single_servers_without_writes_become_one_ensemble() {
     for has_ids in [true, false] {
         let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(3));
         for id in ALL {
-            let myid = data_dir(&ensemble, id).join("myid");
+            let myid = ensemble.data_dir(id).join("myid");
             if !has_ids {
                 fs::remove_file(&myid).unwrap();
             }
@@ -116,7 +115,7 @@ fn emptied_ensemble_begins_again_although_a_new_member_has_met_an_old_one() {
 #[test]
 fn member_returns_to_its_own_volume_again_and_again() {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_admin());
-    let data = data_dir(&ensemble, 3);
+    let data = ensemble.data_dir(3);
     let volume = ensemble.directory(3).join("volume");
 
     for round in 1..=2 {
@@ -137,10 +136,8 @@ fn member_returns_to_its_own_volume_again_and_again() {
         (ensemble.log(3).matches("was moved aside").count() == 2).then_some(())
     });
     ensemble.wait_for_metric(3, "corral_histories_aside", 0);
-    wait::until("the status named the directories", || {
-        let status = ensemble.ask(1, &["status"]).to_string();
-        ["/3/data/log.aside-", "/3/data/state.aside-"].iter().all(|path| status.contains(path)).then_some(())
-    });
+    let directories = ["/3/data/log.aside-", "/3/data/state.aside-"];
+    wait::for_text(&directories, || ensemble.ask(1, &["status"]).to_string());
 }
 
 #[test]
@@ -151,7 +148,7 @@ fn majority_that_has_started_without_its_volumes_serves_again_with_them() {
     let volumes = [2, 3].map(|id| (id, ensemble.directory(id).join("volume")));
     for (id, volume) in &volumes {
         ensemble.stop(*id);
-        copy(&data_dir(&ensemble, *id), volume);
+        copy(&ensemble.data_dir(*id), volume);
         ensemble.clear_data(*id);
     }
     [2, 3].into_iter().for_each(|id| ensemble.start_member(id));
@@ -159,7 +156,7 @@ fn majority_that_has_started_without_its_volumes_serves_again_with_them() {
 
     for (id, volume) in &volumes {
         ensemble.stop(*id);
-        copy(volume, &data_dir(&ensemble, *id));
+        copy(volume, &ensemble.data_dir(*id));
     }
     ensemble.start_all();
     assert_eq!(ALL.map(|id| tree(&ensemble, id)), [["kept"]; 3]);

@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 use harness::{Ensemble, EnsembleOptions, wait};
 
 use super::{ALL, run_alone, set_members, start_with};
-use crate::copies::{copy, create, data_dir, force_new_ensemble, run_on, tree};
+use crate::copies::{copy, create, force_new_ensemble, run_on, tree};
 
 /// The name of each cause in `paths.txt`, and a part of the text with which a member reports it.
 const CAUSES: [(&str, &str); 3] = [
@@ -37,7 +37,7 @@ fn volume(ensemble: &Ensemble, id: usize, name: &str) -> PathBuf {
 }
 
 fn save_volumes(ensemble: &Ensemble, name: &str) {
-    ALL.into_iter().for_each(|id| copy(&data_dir(ensemble, id), &volume(ensemble, id, name)));
+    ALL.into_iter().for_each(|id| copy(&ensemble.data_dir(id), &volume(ensemble, id, name)));
 }
 
 /// Saves one volume of each kind for each member:
@@ -173,7 +173,7 @@ fn replay(ensemble: &mut Ensemble, number: usize, path: &str) {
     let mut rng = fastrand::Rng::with_seed(number as u64);
 
     for (id, name) in ALL.into_iter().zip(volumes.split(' ')) {
-        copy(&volume(ensemble, id, name), &data_dir(ensemble, id));
+        copy(&volume(ensemble, id, name), &ensemble.data_dir(id));
     }
 
     for (event, id) in events.split(' ').filter_map(|event| event.split_once('-')) {

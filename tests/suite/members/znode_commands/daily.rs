@@ -4,7 +4,7 @@ use harness::op::flags::{EPHEMERAL, PERSISTENT};
 use harness::ports::PortRange;
 use harness::{Op, output_text};
 
-use super::{ALICE_ID, AS_ALICE, AS_SUPER, command, create, create_for_alice, expect, start, succeed};
+use super::{ALICE_ID, AS_ALICE, AS_SUPER, command, create, create_for_alice, expect, start};
 
 #[test]
 fn acls_are_set_and_printed() {
@@ -47,7 +47,7 @@ fn acls_are_set_and_printed() {
 #[test]
 fn quotas_are_set_enforced_and_deleted() {
     let ensemble = start(1, "enforceQuota=true");
-    succeed(&mut ensemble.open(1), ["/a", "/a/b", "/a/b/c", "/a/d"].map(create));
+    ensemble.open(1).succeed_all(["/a", "/a/b", "/a/b/c", "/a/d"].map(create));
     let in_chroot = format!("-s {}/a", ensemble.connect_string());
 
     for (line, code, text) in [
@@ -88,8 +88,8 @@ fn subtrees_are_searched_and_measured() {
     let ensemble = start(1, "");
     let mut client = ensemble.open(1);
     let znodes = [("/a", "1"), ("/a/x.cfg", "host=db1"), ("/a/x", ""), ("/a/x/y.cfg", "host=db2")];
-    succeed(&mut client, znodes.map(|(path, data)| Op::create(path, data.as_bytes(), PERSISTENT)));
-    succeed(&mut client, [Op::create("/a/x/owner", b"me", EPHEMERAL), create_for_alice("/hers")]);
+    client.succeed_all(znodes.map(|(path, data)| Op::create(path, data.as_bytes(), PERSISTENT)));
+    client.succeed_all([Op::create("/a/x/owner", b"me", EPHEMERAL), create_for_alice("/hers")]);
 
     for (line, code, text) in [
         ("find /a --name *.cfg --json", 0, r#"["/a/x/y.cfg","/a/x.cfg"]"#),

@@ -1,16 +1,14 @@
 //! Tests that an empty variable in a script changes nothing, and how `rm -r` deletes.
 use harness::Op;
 
-use super::{
-    AS_SUPER, contents, create, create_for_alice, create_many, expect, open_as_super, start, succeed,
-};
+use super::{AS_SUPER, contents, create, create_for_alice, create_many, expect, open_as_super, start};
 use crate::READ_PERMISSION;
 
 #[test]
 fn empty_variable_in_a_path_or_a_chroot_changes_nothing() {
     let ensemble = start(1, "");
     let mut client = open_as_super(&ensemble, 1);
-    succeed(&mut client, ["/tenants", "/tenants/a", "/tenants/b", "/other", "/other/c"].map(create));
+    client.succeed_all(["/tenants", "/tenants/a", "/tenants/b", "/other", "/other/c"].map(create));
     let before = contents(&mut client, "/tenants");
     let server = ensemble.connect_string();
 
@@ -90,7 +88,7 @@ fn subtree_is_deleted_in_batches_that_the_server_takes() {
 fn recursive_change_is_refused_if_an_acl_hides_a_part() {
     let ensemble = start(1, "");
     let mut client = open_as_super(&ensemble, 1);
-    succeed(&mut client, [create("/a"), create("/a/open"), create_for_alice("/a/hers")]);
+    client.succeed_all([create("/a"), create("/a/open"), create_for_alice("/a/hers")]);
     let before = contents(&mut client, "/a");
 
     expect(&ensemble, "rm -r /a", 1, "nothing was deleted, because the ACL of /a/hers");
@@ -102,7 +100,7 @@ fn recursive_change_is_refused_if_an_acl_hides_a_part() {
 fn hidden_hashes_of_one_user_are_not_taken_for_equal() {
     let ensemble = start(1, "");
     let mut client = open_as_super(&ensemble, 1);
-    succeed(&mut client, ["/t", "/t/a", "/t/a/1", "/t/b", "/t/b/1", "/t/c"].map(create));
+    client.succeed_all(["/t", "/t/a", "/t/a/1", "/t/b", "/t/b/1", "/t/c"].map(create));
 
     let give = |path, password| {
         let login = format!("--auth digest:alice:{password}");
@@ -131,10 +129,14 @@ fn change_that_the_server_would_refuse_halfway_is_refused_before_it_begins() {
     let ensemble = start(1, "");
     let mut client = open_as_super(&ensemble, 1);
     let read_only = Op::create_with_acl("/a/m", READ_PERMISSION, "world", "anyone");
-    succeed(
-        &mut client,
-        [create("/a"), create("/a/b"), read_only, create("/a/m/open"), create("/a/m/open/c"), create("/a/z")],
-    );
+    client.succeed_all([
+        create("/a"),
+        create("/a/b"),
+        read_only,
+        create("/a/m/open"),
+        create("/a/m/open/c"),
+        create("/a/z"),
+    ]);
 
     let before = contents(&mut client, "/a");
     expect(&ensemble, &format!("dump /a file {AS_SUPER}"), 0, "");

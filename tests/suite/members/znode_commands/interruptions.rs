@@ -14,7 +14,7 @@ use proto::OpCode;
 
 use super::{
     AS_SUPER, command, contents, create, create_application, create_many, expect, next_number, open_as_super,
-    start, succeed,
+    start,
 };
 
 /// What happens to a write.
@@ -127,7 +127,7 @@ fn load_is_completed_after_a_fault_at_any_write() {
         for number in 1..=WRITES {
             let root = format!("/{fault:?}-{number}");
             let mut has_happened = false;
-            succeed(&mut client, [Op::create(&root, b"other", PERSISTENT)]);
+            client.succeed_all([Op::create(&root, b"other", PERSISTENT)]);
 
             let line = format!("load file --to {root} --existing overwrite");
             let mut output = run_through_proxy(&ensemble, &line, |write| {
@@ -162,8 +162,8 @@ fn unfinished_parent_is_open_only_to_its_loader() {
 fn load_does_not_replace_what_another_client_writes_meanwhile() {
     let ensemble = start(1, "");
     let mut client = open_as_super(&ensemble, 1);
-    succeed(&mut client, ["/a", "/a/x", "/b", "/c"].map(create));
-    succeed(&mut client, [Op::create("/d", b"old", PERSISTENT)]);
+    client.succeed_all(["/a", "/a/x", "/b", "/c"].map(create));
+    client.succeed_all([Op::create("/d", b"old", PERSISTENT)]);
     expect(&ensemble, "dump /a file", 0, "");
 
     for (root, path, write, fault) in [
@@ -176,7 +176,7 @@ fn load_does_not_replace_what_another_client_writes_meanwhile() {
                 if number != 1 {
                     return None;
                 }
-                succeed(&mut client, [write.clone()]);
+                client.succeed_all([write.clone()]);
                 fault
             });
         assert!(output.status.code() == Some(1) && output_text(&output).contains(path), "{output:?}");
@@ -194,7 +194,7 @@ fn deletion_passes_over_lost_replies_and_znodes_that_are_gone() {
         if number != 1 {
             return None;
         }
-        succeed(&mut client, [Op::delete("/a/child-0")]);
+        client.succeed_all([Op::delete("/a/child-0")]);
         Some(Fault::ReplyLost)
     });
     assert_eq!(output_text(&output), "znodes deleted: 1101\n");

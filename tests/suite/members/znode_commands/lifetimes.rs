@@ -6,7 +6,7 @@ use harness::{Op, send_signal, wait};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use super::{AS_ALICE, command, create, expect, start, succeed};
+use super::{AS_ALICE, command, create, expect, start};
 
 fn lines_of(stream: Option<impl Read>) -> Lines<impl std::io::BufRead> {
     BufReader::new(stream.unwrap()).lines()
@@ -74,18 +74,18 @@ fn watch_prints_values_also_after_its_member_has_died() {
     let mut events = lines_of(watch.stdout.take());
     let mut next = || serde_json::from_str::<Value>(&events.next().unwrap().unwrap()).unwrap();
 
-    succeed(&mut client, [Op::create("/a", b"one\n", PERSISTENT)]);
+    client.succeed_all([Op::create("/a", b"one\n", PERSISTENT)]);
     assert_eq!(next()["data"], "one\n");
 
     ensemble.kill(1);
-    succeed(&mut client, [Op::set_data("/a", b"\xff", -1)]);
+    client.succeed_all([Op::set_data("/a", b"\xff", -1)]);
     let binary = next();
     assert_eq!(
         ["version", "data", "data_base64"].map(|key| &binary[key]),
         [&json!(1), &Value::Null, &json!("/w==")]
     );
 
-    succeed(&mut client, [Op::delete("/a")]);
+    client.succeed_all([Op::delete("/a")]);
     assert!(next().get("data").is_none() && watch.wait().unwrap().success());
 }
 
@@ -93,7 +93,7 @@ fn watch_prints_values_also_after_its_member_has_died() {
 fn log_is_printed_as_objects_without_secrets() {
     let mut ensemble = start(1, "");
     let multi = Op::multi(&[Op::create("/a \"b\"", &[b'x'; 500], PERSISTENT), create("/c")]);
-    succeed(&mut ensemble.open(1), [multi, Op::set_data("/c", b"\xff", 0)]);
+    ensemble.open(1).succeed_all([multi, Op::set_data("/c", b"\xff", 0)]);
     expect(&ensemble, &format!("create /hers --acl digest:{}:r {AS_ALICE}", super::ALICE_ID), 0, "");
     ensemble.stop(1);
 

@@ -66,15 +66,8 @@ fn expect(ensemble: &Ensemble, line: &str, code: i32, text: &str) -> String {
 /// A session that no ACL restricts.
 fn open_as_super(ensemble: &Ensemble, id: usize) -> Connection {
     let mut client = ensemble.open(id);
-    succeed(&mut client, [Op::auth("digest", b"super:test"), Op::sync("/")]);
+    client.succeed_all([Op::auth("digest", b"super:test"), Op::sync("/")]);
     client
-}
-
-#[track_caller]
-fn succeed(client: &mut Connection, requests: impl IntoIterator<Item = Op>) {
-    for request in requests {
-        assert_eq!(client.call(&request).err, 0, "{request:?}");
-    }
 }
 
 fn create(path: &str) -> Op {
@@ -89,33 +82,30 @@ fn create_for_alice(path: &str) -> Op {
 /// Creates a parent with this many children.
 fn create_many(client: &mut Connection, parent: &str, count: usize) {
     let children = Vec::from_iter((0..count).map(|number| create(&format!("{parent}/child-{number}"))));
-    succeed(client, [create(parent)].into_iter().chain(children.chunks(250).map(Op::multi)));
+    client.succeed_all([create(parent)].into_iter().chain(children.chunks(250).map(Op::multi)));
 }
 
 /// Creates `/app` with everything that is hard to copy. The session owns `/app/ephemeral`.
 fn create_application(client: &mut Connection) {
     let item = || Op::create("/app/queue/item-", b"job", SEQUENTIAL);
-    succeed(
-        client,
-        [
-            create("/app"),
-            Op::create("/app/binary", &Vec::from_iter(0..=u8::MAX), PERSISTENT),
-            Op::create("/app/ephemeral", b"", EPHEMERAL),
-            create("/app/ü \"\\"),
-            create_for_alice("/app/hers"),
-            create_for_alice("/app/hers/inner"),
-            create_for_alice("/app/hers/inner/leaf"),
-            create("/app/hers-2"),
-            Op::create_with_acl("/app/queue", READ_PERMISSION, "world", "anyone"),
-        ],
-    );
-    succeed(client, std::iter::repeat_with(item).take(12));
-    succeed(client, (0..10).map(|number| Op::delete(&format!("/app/queue/item-{number:010}"))));
+    client.succeed_all([
+        create("/app"),
+        Op::create("/app/binary", &Vec::from_iter(0..=u8::MAX), PERSISTENT),
+        Op::create("/app/ephemeral", b"", EPHEMERAL),
+        create("/app/ü \"\\"),
+        create_for_alice("/app/hers"),
+        create_for_alice("/app/hers/inner"),
+        create_for_alice("/app/hers/inner/leaf"),
+        create("/app/hers-2"),
+        Op::create_with_acl("/app/queue", READ_PERMISSION, "world", "anyone"),
+    ]);
+    client.succeed_all(std::iter::repeat_with(item).take(12));
+    client.succeed_all((0..10).map(|number| Op::delete(&format!("/app/queue/item-{number:010}"))));
 }
 
 /// Data and ACL of each persistent znode, by its path below `root`.
 fn contents(client: &mut Connection, root: &str) -> BTreeMap<String, (Option<Bytes>, Vec<String>)> {
-    succeed(client, [Op::sync("/")]);
+    client.succeed_all([Op::sync("/")]);
 
     let mut found = BTreeMap::new();
     let mut open = vec![String::new()];
@@ -143,6 +133,6 @@ fn write_dump(ensemble: &Ensemble, znodes: impl IntoIterator<Item = (String, Str
 /// The sequence number that the next child of a parent gets.
 fn next_number(client: &mut Connection, parent: &str) -> u32 {
     let path = client.call(&Op::create(&format!("{parent}/"), b"", SEQUENTIAL)).path();
-    succeed(client, [Op::delete(&path)]);
+    client.succeed_all([Op::delete(&path)]);
     path.rsplit('/').next().unwrap().parse().unwrap()
 }

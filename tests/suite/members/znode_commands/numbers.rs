@@ -8,7 +8,7 @@ use harness::Op;
 use harness::watches::Watch;
 use proto::request::ZnodeCounters;
 
-use super::{AS_SUPER, create_application, expect, next_number, open_as_super, start, succeed, write_dump};
+use super::{AS_SUPER, create_application, expect, next_number, open_as_super, start, write_dump};
 use crate::READ_PERMISSION;
 
 fn old_queue() -> [(String, String); 2] {
@@ -21,7 +21,7 @@ fn old_queue_returns_with_two_changes_and_keeps_its_numbers_through_a_restart() 
     let mut ensemble = start(3, "");
     write_dump(&ensemble, old_queue());
     let mut watcher = ensemble.open(1);
-    succeed(&mut watcher, [Watch::Recursive.set_request("/")]);
+    watcher.succeed_all([Watch::Recursive.set_request("/")]);
 
     expect(&ensemble, "load file", 1, "add --edited");
     expect(&ensemble, "load file --edited", 0, "version_raised 1");
@@ -32,7 +32,7 @@ fn old_queue_returns_with_two_changes_and_keeps_its_numbers_through_a_restart() 
     ensemble.kill_all();
     ensemble.start_all();
     assert_eq!(next_number(&mut ensemble.open(2), "/queue"), 550_000);
-    succeed(&mut ensemble.open(3), [Op::set_data("/queue", b"", 3)]);
+    ensemble.open(3).succeed_all([Op::set_data("/queue", b"", 3)]);
 }
 
 #[test]
@@ -60,11 +60,11 @@ fn versions_return_also_where_the_loader_has_no_permission() {
     create_application(&mut client);
     let changed = ["", "/binary", "/hers", "/hers/inner/leaf", "/queue"];
     for (count, suffix) in changed.iter().enumerate() {
-        succeed(&mut client, vec![Op::set_data(&format!("/app{suffix}"), b"x", -1); count + 1]);
-        succeed(
-            &mut client,
-            vec![Op::set_acl(&format!("/app{suffix}"), READ_PERMISSION, "ip", "10.0.0.1"); count + 2],
-        );
+        client.succeed_all(vec![Op::set_data(&format!("/app{suffix}"), b"x", -1); count + 1]);
+        client.succeed_all(vec![
+            Op::set_acl(&format!("/app{suffix}"), READ_PERMISSION, "ip", "10.0.0.1");
+            count + 2
+        ]);
     }
 
     expect(&ensemble, &format!("dump /app dump {AS_SUPER}"), 0, "");

@@ -6,12 +6,12 @@ use harness::op::flags::PERSISTENT;
 use harness::{Op, output_text, wait};
 use serde_json::Value;
 
-use super::{command, create, create_for_alice, create_many, expect, start, succeed};
+use super::{command, create, create_for_alice, create_many, expect, start};
 
 #[test]
 fn full_disk_fails_a_command_and_a_closed_pipe_does_not() {
     let ensemble = start(1, "");
-    succeed(&mut ensemble.open(1), [Op::create("/a", b"data", PERSISTENT)]);
+    ensemble.open(1).succeed_all([Op::create("/a", b"data", PERSISTENT)]);
 
     let health = format!("health {}", ensemble.address(1));
     for line in [
@@ -55,7 +55,7 @@ fn watch_ends_when_its_reader_leaves_or_its_disk_is_full() {
     // minutes.
     assert_eq!(ensemble.four_letter(1, "cons").unwrap().matches("to=1800000").count(), 2);
 
-    succeed(&mut client, [create("/a")]);
+    client.succeed_all([create("/a")]);
     let first = BufReader::new(piped.stdout.take().unwrap()).lines().next().unwrap().unwrap();
     assert!(first.ends_with("created  /a"), "{first}");
 
@@ -68,7 +68,7 @@ fn watch_ends_when_its_reader_leaves_or_its_disk_is_full() {
 #[test]
 fn errors_in_json_have_a_reason() {
     let ensemble = start(1, "");
-    succeed(&mut ensemble.open(1), [create("/a"), create("/a/b"), create_for_alice("/hers")]);
+    ensemble.open(1).succeed_all([create("/a"), create("/a/b"), create_for_alice("/hers")]);
 
     for (line, code, reason) in [
         ("get /none", 1, "no_node"),

@@ -9,7 +9,7 @@ use harness::op::flags::PERSISTENT;
 use super::interruptions::{Fault, run_through_proxy};
 use super::{
     ALICE_ID, AS_ALICE, AS_SUPER, command, contents, create, create_for_alice, create_many, expect,
-    next_number, open_as_super, start, succeed, write_dump,
+    next_number, open_as_super, start, write_dump,
 };
 use crate::ALL_PERMISSIONS;
 
@@ -48,9 +48,9 @@ fn sum_of_the_writes_must_fit_into_memory_and_quotas() {
 fn one_forbidden_write_refuses_the_whole_overwrite() {
     let ensemble = start(1, "");
     let mut client = open_as_super(&ensemble, 1);
-    succeed(&mut client, ["/a", "/a/b", "/a/c"].map(create));
+    client.succeed_all(["/a", "/a/b", "/a/c"].map(create));
     expect(&ensemble, "dump /a file", 0, "");
-    succeed(&mut client, ["/a/b", "/a/c"].map(|path| Op::set_data(path, b"new", -1)));
+    client.succeed_all(["/a/b", "/a/c"].map(|path| Op::set_data(path, b"new", -1)));
 
     for permissions in ["r", "rw", "ra"] {
         expect(&ensemble, &format!("acl set /a/c world:anyone:{permissions} {AS_SUPER}"), 0, "");
@@ -68,16 +68,17 @@ fn load_killed_at_each_of_fifty_writes_shows_no_secret_and_ends_with_the_same_tr
     let mut client = open_as_super(&ensemble, 1);
     let mut anonymous = ensemble.open(1);
     let mut alice = ensemble.open(1);
-    succeed(&mut alice, [Op::auth("digest", b"alice:secret")]);
+    alice.succeed_all([Op::auth("digest", b"alice:secret")]);
 
     let mut secrets = Vec::from(["/was-open", "/was-open/child", "/was-closed"].map(str::to_owned));
     secrets.extend((0..14).flat_map(|number| [format!("/{number}"), format!("/{number}/leaf")]));
-    succeed(&mut client, ["/app", "/app/opened"].map(create));
+    client.succeed_all(["/app", "/app/opened"].map(create));
     for path in secrets.iter().map(|suffix| format!("/app{suffix}")) {
-        succeed(
-            &mut client,
-            [create_for_alice(&path), Op::set_data(&path, &[7; 600], -1), Op::set_data(&path, &[7; 600], -1)],
-        );
+        client.succeed_all([
+            create_for_alice(&path),
+            Op::set_data(&path, &[7; 600], -1),
+            Op::set_data(&path, &[7; 600], -1),
+        ]);
         next_number(&mut client, &path);
     }
     expect(&ensemble, &format!("dump /app file {AS_SUPER}"), 0, "");
@@ -92,16 +93,16 @@ fn load_killed_at_each_of_fifty_writes_shows_no_secret_and_ends_with_the_same_tr
     };
 
     let mut loader = ensemble.open(1);
-    succeed(&mut loader, [Op::auth("digest", b"restorer:password")]);
+    loader.succeed_all([Op::auth("digest", b"restorer:password")]);
     for number in (1..).step_by(harness::size(7, 1)) {
         let root = format!("/copy-{number}");
         let at = |suffix: &str| format!("{root}{suffix}");
-        succeed(&mut loader, [create(&root), create(&at("/was-open"))]);
+        loader.succeed_all([create(&root), create(&at("/was-open"))]);
         for path in ["/was-closed", "/opened"].map(at) {
-            succeed(
-                &mut loader,
-                [Op::create(&path, b"old", PERSISTENT), Op::set_acl(&path, ALL_PERMISSIONS, "auth", "")],
-            );
+            loader.succeed_all([
+                Op::create(&path, b"old", PERSISTENT),
+                Op::set_acl(&path, ALL_PERMISSIONS, "auth", ""),
+            ]);
         }
 
         let line = format!("load file --to {root} --existing overwrite");

@@ -12,7 +12,7 @@ use harness::{Op, output_text};
 
 use super::{
     ALICE_ID, AS_ALICE, AS_SUPER, command, contents, create, create_application, create_for_alice,
-    create_many, expect, next_number, open_as_super, start, succeed,
+    create_many, expect, next_number, open_as_super, start,
 };
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/data/fixtures");
@@ -23,8 +23,8 @@ fn deleted_subtree_returns_from_a_backup_whoever_loads_it() {
     let mut client = open_as_super(&ensemble, 1);
     create_application(&mut client);
     create_many(&mut client, "/app/many", 1_100);
-    succeed(&mut client, [Op::create_container("/app/box"), Op::create_ttl("/app/ttl", b"", 3_600_000)]);
-    succeed(&mut client, [create("/app2"), Op::create("/app/large", &[7; 1_000_000], PERSISTENT)]);
+    client.succeed_all([Op::create_container("/app/box"), Op::create_ttl("/app/ttl", b"", 3_600_000)]);
+    client.succeed_all([create("/app2"), Op::create("/app/large", &[7; 1_000_000], PERSISTENT)]);
     let before = contents(&mut client, "/app");
     expect(&ensemble, "backup first", 0, "verified");
 
@@ -115,8 +115,8 @@ fn dump_and_copy_keep_data_and_acls() {
 fn unreadable_znodes_and_hidden_hashes_are_never_omitted_silently() {
     let ensemble = start(1, "");
     let mut client = open_as_super(&ensemble, 1);
-    succeed(&mut client, [create("/a"), create("/a/open"), create_for_alice("/a/hers")]);
-    succeed(&mut client, [create("/a/masked"), create("/a/masked/child")]);
+    client.succeed_all([create("/a"), create("/a/open"), create_for_alice("/a/hers")]);
+    client.succeed_all([create("/a/masked"), create("/a/masked/child")]);
     expect(&ensemble, &format!("acl set /a/masked world:anyone:r,digest:{ALICE_ID}:a"), 0, "");
 
     expect(&ensemble, "dump /a file", 1, "the ACL of /a/masked shows the hashes of its passwords only to");
@@ -131,13 +131,13 @@ fn unreadable_znodes_and_hidden_hashes_are_never_omitted_silently() {
 fn existing_znodes_change_only_by_choice() {
     let ensemble = start(1, "");
     let mut client = open_as_super(&ensemble, 1);
-    succeed(&mut client, ["/a", "/a/acl", "/a/data", "/a/gone"].map(create));
+    client.succeed_all(["/a", "/a/acl", "/a/data", "/a/gone"].map(create));
     let original = contents(&mut client, "/a");
     expect(&ensemble, "dump /a file", 0, "");
 
-    succeed(&mut client, [Op::delete("/a/gone"), create("/a/new"), Op::set_data("/a/data", b"newer", -1)]);
+    client.succeed_all([Op::delete("/a/gone"), create("/a/new"), Op::set_data("/a/data", b"newer", -1)]);
     // 17 is the permission to read (1) and to administer (16).
-    succeed(&mut client, [Op::set_acl("/a/acl", 17, "world", "anyone")]);
+    client.succeed_all([Op::set_acl("/a/acl", 17, "world", "anyone")]);
     let changed = contents(&mut client, "/a");
 
     let difference = "differs /a/acl (acl)\ndiffers /a/data (data)\nmissing /a/gone\nextra /a/new\n";
@@ -162,12 +162,12 @@ fn counters_are_restored_as_chosen() {
 fn check_choices_of_counters(line: &str) {
     let ensemble = start(1, line);
     let mut client = open_as_super(&ensemble, 1);
-    succeed(&mut client, ["/a", "/a/ids", "/a/queue", "/a/times", "/a/times/1700000000"].map(create));
+    client.succeed_all(["/a", "/a/ids", "/a/queue", "/a/times", "/a/times/1700000000"].map(create));
     for parent in ["/a/ids", "/a/queue", "/a/times"] {
         let step = [create(&format!("{parent}/x")), Op::delete(&format!("{parent}/x"))];
-        succeed(&mut client, [Op::multi(&vec![step; 1_200].concat())]);
+        client.succeed_all([Op::multi(&vec![step; 1_200].concat())]);
     }
-    succeed(&mut client, [Op::create("/a/queue/item-", b"", SEQUENTIAL)]);
+    client.succeed_all([Op::create("/a/queue/item-", b"", SEQUENTIAL)]);
 
     for (copy, option, text, expected) in [
         ("/numbered", "--counters numbered", "counter_behind 2", [0, 1_201, 1]),
@@ -186,7 +186,7 @@ fn damaged_file_and_oversized_value_are_refused_before_any_write() {
     let small = start(1, "jute.maxbuffer=5000");
     let mut client = open_as_super(&ensemble, 1);
     create_many(&mut client, "/a", 500);
-    succeed(&mut client, [Op::create("/a/large", &[b'x'; 5_000], PERSISTENT)]);
+    client.succeed_all([Op::create("/a/large", &[b'x'; 5_000], PERSISTENT)]);
     expect(&ensemble, "backup backup", 0, "");
     expect(&ensemble, "dump /a dump", 0, "");
 
@@ -204,7 +204,7 @@ fn damaged_file_and_oversized_value_are_refused_before_any_write() {
     let copy = format!("copy /a /a --to-server {}", small.connect_string());
     expect(&ensemble, &copy, 1, "nothing was written: /a/large needs a request of 5055 bytes");
     expect(&small, "ls /a", 1, "NoNode");
-    succeed(&mut client, [Op::set_data("/a/large", &[b'x'; 4_945], -1)]);
+    client.succeed_all([Op::set_data("/a/large", &[b'x'; 4_945], -1)]);
     expect(&ensemble, &copy, 0, "missing 502");
 }
 
@@ -212,7 +212,7 @@ fn damaged_file_and_oversized_value_are_refused_before_any_write() {
 fn missing_subtree_needs_few_requests() {
     let ensemble = start(1, "");
     let mut client = ensemble.open(1);
-    succeed(&mut client, [create("/a")]);
+    client.succeed_all([create("/a")]);
     (0..50).for_each(|number| create_many(&mut client, &format!("/a/parent-{number}"), 100));
     expect(&ensemble, "dump /a file", 0, "");
     let before = ensemble.metric(1, "packets_received");

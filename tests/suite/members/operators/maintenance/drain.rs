@@ -94,8 +94,7 @@ fn drain_closes_few_connections_at_a_time_and_outlives_its_command() {
 
     // A restart ends the drain.
     ensemble.stop(drained);
-    ensemble.start_member(drained);
-    ensemble.wait_until_serving();
+    ensemble.start_and_wait(drained);
     ensemble.wait_for_metric(drained, "corral_draining", 0);
 }
 
