@@ -40,8 +40,8 @@
 //! * **Late events.** A watch that was set just before the connection broke may repeat an event.
 
 mod build_once;
-mod c_client;
 pub mod certificates;
+pub mod client_programs;
 mod clock;
 pub mod codes;
 pub mod connection;
@@ -83,7 +83,6 @@ pub mod write_tracker;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use build_once::build_once;
-pub use c_client::c_client_flags;
 pub use connection::{ConnectResponse, Connection, Packet};
 pub use ensemble::{Ensemble, accepts_sessions};
 pub use idle_sessions::IdleSessions;

@@ -4,11 +4,12 @@ use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use anyhow::{Context, Result};
+use harness::client_programs::{DEBIAN_C_FLAGS, client_source, compile_c, compile_go, compile_java, java};
 use harness::python::python_with_kazoo;
-use harness::{build_once, java_class_path, scratch_directory};
+use harness::{java_class_path, lock};
 use rustix::process::Signal;
 
 use super::application::Application;
@@ -52,29 +53,12 @@ impl Library {
 
     /// Returns the command that starts the program, and builds the program if necessary.
     fn command(self) -> Result<Command> {
-        let sources = harness::tests_directory().join("external/clients/audit");
-        let build = |source: &str, compiler: &mut Command| {
-            let (source, output) = (sources.join(source), scratch_directory().join(source.replace('.', "-")));
-            compiler.arg(&output).arg(&source);
-            if self == Self::C {
-                compiler.arg("-lzookeeper_mt");
-            }
-            build_once(&output, &[source], &mut [compiler]).map(|()| output)
-        };
-
         let java_mode = match self {
-            Self::C => {
-                let flags = ["-DTHREADED", "-Wall", "-Werror", "-o"];
-                return Ok(Command::new(build("audit.c", Command::new("cc").args(flags))?));
-            }
-            Self::Go => {
-                let mut go = Command::new("go");
-                go.args(["build", "-o"]).env("GO111MODULE", "off").env("GOPATH", "/usr/share/gocode");
-                return Ok(Command::new(build("audit.go", &mut go)?));
-            }
+            Self::C => return Ok(Command::new(compile_c("audit/audit.c", &DEBIAN_C_FLAGS))),
+            Self::Go => return Ok(Command::new(compile_go("audit/audit.go"))),
             Self::Kazoo => {
                 let mut python = Command::new(python_with_kazoo());
-                python.arg(sources.join("audit.py"));
+                python.arg(client_source("audit/audit.py"));
                 return Ok(python);
             }
             Self::JavaWatcher => "listener",
@@ -84,13 +68,9 @@ impl Library {
             Self::PathChildrenCache => "path-children-cache",
         };
 
-        let jars = java_class_path()?;
-        let classes = build("Audit.java", Command::new("javac").args(["-proc:none", "-cp", &jars, "-d"]))?;
-
-        let mut java = Command::new("java");
+        let mut java = java(&compile_java(&[client_source("audit/Audit.java")], &java_class_path()?));
         // Ten JVMs share the machine with the members.
-        java.args(["-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp"]);
-        java.arg(format!("{jars}:{}", classes.display())).args(["Audit", java_mode]);
+        java.args(["-Xmx128m", "-XX:+UseSerialGC", "Audit", java_mode]);
         Ok(java)
     }
 }
@@ -120,7 +100,7 @@ impl Program {
         let shared = application.clone();
         std::thread::spawn(move || {
             for line in output.lines().map_while(Result::ok).chain(["failed by its exit".into()]) {
-                shared.lock().unwrap_or_else(PoisonError::into_inner).record(&line);
+                lock(&shared).record(&line);
             }
         });
 
@@ -128,7 +108,7 @@ impl Program {
     }
 
     pub(super) fn application(&self) -> MutexGuard<'_, Application> {
-        self.application.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.application)
     }
 
     pub(super) fn signal(&self, signal: Signal) {

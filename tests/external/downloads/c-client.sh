@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds ZooKeeper's C client with OpenSSL and Cyrus SASL once, and prints the directory with its
-# library and headers. tests/harness/c_client.rs calls this. Debian's binary package supports
+# library and headers. The test harness calls this. Debian's binary package supports
 # neither TLS nor SASL, so the script builds from Debian's source package.
 set -euo pipefail
 
