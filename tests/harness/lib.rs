@@ -88,7 +88,7 @@ pub use ensemble::{Ensemble, accepts_sessions};
 pub use idle_sessions::IdleSessions;
 pub use load::Load;
 pub use options::EnsembleOptions;
-pub use program::{corral_command, output_text, run_corral};
+pub use program::{assert_output, corral_command, output_text, run_corral};
 pub use proto::op;
 pub use proto::op::Op;
 pub use realm::Realm;

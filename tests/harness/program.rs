@@ -23,6 +23,14 @@ pub fn run_corral(arguments: &[&str]) -> Output {
     corral_command(arguments).output().expect("run corral")
 }
 
+/// Asserts that a command has ended with this exit code, and has printed all these parts.
+#[track_caller]
+pub fn assert_output(output: &Output, code: i32, parts: &[&str]) {
+    let text = output_text(output);
+    assert_eq!(output.status.code(), Some(code), "{text}");
+    assert!(parts.iter().all(|part| text.contains(part)), "{parts:?} are not in:\n{text}");
+}
+
 /// The standard output of a command, followed by its standard error.
 pub fn output_text(output: &Output) -> String {
     [&*output.stdout, &*output.stderr].map(String::from_utf8_lossy).concat()

@@ -175,7 +175,7 @@ fn full_disks_stop_no_member() {
         for number in 100 * id..100 * id + 100 {
             assert_eq!(client.call(&Op::delete(&format!("/{number}"))).err, 0, "delete {number}");
         }
-        assert_eq!(client.call(&Op::exists("/0", false)).err, 0);
+        client.succeed(&Op::exists("/0", false));
         assert_eq!(client.call(&create(100 * id)).err, SYSTEM_ERROR);
         ensemble.wait_for_line(id, &["disk space low"]);
     }
@@ -251,7 +251,7 @@ fn filled_under_load(by_another_file: bool) {
     assert!(written >= 200, "only {written} znodes fit");
 
     for number in (0..written).filter(|number| number % 20 != 0) {
-        assert_eq!(client.call(&Op::delete(&path(number))).err, 0);
+        client.succeed(&Op::delete(&path(number)));
     }
 
     wait::until("writes were accepted again", || create(&mut client, written).then_some(()));
@@ -276,7 +276,7 @@ fn rejected_writes_take_no_disk_space() {
     let (ensemble, disks) = start(&[]);
     let (mut client, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
     let data = [7; 100_000];
-    assert_eq!(client.call(&Op::create("/large", &data, PERSISTENT)).err, 0);
+    client.succeed(&Op::create("/large", &data, PERSISTENT));
     client.create("/small");
 
     disks.iter().for_each(|disk| disk.fill(RESERVE_BYTES as i64 / 2));
@@ -322,5 +322,5 @@ fn member_starts_on_a_full_disk() {
     ensemble.start_all();
 
     assert_eq!(ensemble.open(2).call(&Op::create("/b", b"", PERSISTENT)).err, SYSTEM_ERROR);
-    assert_eq!(ensemble.open(3).call(&Op::delete("/a")).err, 0);
+    ensemble.open(3).succeed(&Op::delete("/a"));
 }

@@ -42,7 +42,7 @@ impl Ensemble {
                 return Ok(());
             }
 
-            output_text = [&*output.stdout, &*output.stderr].map(String::from_utf8_lossy).concat();
+            output_text = crate::output_text(&output);
             if output.status.code() != Some(INCOMPLETE) {
                 break;
             }

@@ -1,14 +1,13 @@
 //! Tests the comparison of members by digest, for running and for stopped members.
 
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::path::PathBuf;
+use std::process::Output;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use harness::containers::run_successfully;
 use harness::op::flags::{EPHEMERAL, PERSISTENT};
 use harness::{
-    Connection, Ensemble, EnsembleOptions, Op, ServerKind, corral_command, output_text, run_corral, wait,
+    Connection, Ensemble, EnsembleOptions, Op, assert_output, corral_command, output_text, run_corral, wait,
 };
 
 use crate::copies::copy;
@@ -48,8 +47,8 @@ fn running_members_are_compared_at_one_log_position_under_load() {
                     while !stop.load(Ordering::Relaxed) {
                         let path = format!("/of-{number}-{written}");
                         let flags = if written % 3 == 0 { EPHEMERAL } else { PERSISTENT };
-                        assert_eq!(client.call(&Op::create(&path, b"x", flags)).err, 0);
-                        assert_eq!(client.call(&Op::get_data(&path, true)).err, 0);
+                        client.succeed(&Op::create(&path, b"x", flags));
+                        client.succeed(&Op::get_data(&path, true));
                         written += 1;
                     }
                     written
@@ -83,8 +82,7 @@ fn running_members_are_compared_at_one_log_position_under_load() {
     ensemble.kill(3);
     ensemble.wait_until_serving();
     let output = run_corral(&["digest", "--server", &admin[0]]);
-    assert_eq!(output.status.code(), Some(INCOMPLETE), "{}", output_text(&output));
-    assert!(output_text(&output).contains("member 3: not compared: "), "{}", output_text(&output));
+    assert_output(&output, INCOMPLETE, &["member 3: not compared: "]);
 }
 
 #[test]
@@ -102,28 +100,21 @@ fn killed_members_are_compared_after_replaying_their_logs() {
     let leader = ensemble.wait_for_leader();
     let mut client = ensemble.open(leader);
     for number in 0..50 {
-        assert_eq!(client.call(&Op::create(&format!("/n-{number}"), b"x", PERSISTENT)).err, 0);
+        client.succeed(&Op::create(&format!("/n-{number}"), b"x", PERSISTENT));
     }
 
     let running = compare_dirs(&data_dirs(&ensemble));
-    assert_eq!(running.status.code(), Some(INCOMPLETE), "{}", output_text(&running));
-    assert!(output_text(&running).contains("is running: "), "{}", output_text(&running));
+    assert_output(&running, INCOMPLETE, &["is running: "]);
 
     ensemble.kill_all();
     let output = compare_dirs(&data_dirs(&ensemble));
-    let text = output_text(&output);
-    assert_eq!(output.status.code(), Some(0), "{text}");
-    assert!(
-        text.contains(" entries of its own log: ") && text.contains("all 3 members are identical at entry "),
-        "{text}"
-    );
+    assert_output(&output, 0, &[" entries of its own log: ", "all 3 members are identical at entry "]);
 
     // A member without a log is brought to the common position by another member's log.
     let directories = data_dirs(&ensemble);
     fs::remove_dir_all(directories[1].join("log")).unwrap();
     let output = compare_dirs(&directories);
-    assert_eq!(output.status.code(), Some(0), "{}", output_text(&output));
-    assert!(output_text(&output).contains(" entries of another member's log: "), "{}", output_text(&output));
+    assert_output(&output, 0, &[" entries of another member's log: "]);
 }
 
 #[test]
@@ -144,7 +135,7 @@ fn first_difference_between_members_is_described() {
         ensemble.start_and_wait(1);
         let mut client = ensemble.open(1);
         let data = copy_dir.to_string_lossy().into_owned();
-        assert_eq!(client.call(&Op::create("/changed", data.as_bytes(), PERSISTENT)).err, 0);
+        client.succeed(&Op::create("/changed", data.as_bytes(), PERSISTENT));
         drop(client);
         ensemble.stop(1);
         copy(&directory, copy_dir);

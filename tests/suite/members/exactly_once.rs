@@ -13,10 +13,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use harness::connection::{ConnectRequest, Reply, encode_request};
+use harness::connection::{ConnectRequest, Reply};
 use harness::op::flags::{EPHEMERAL, PERSISTENT, SEQUENTIAL};
 use harness::tree::TreeSnapshot;
-use harness::{Connection, Ensemble, EnsembleOptions, Op, ServerKind, wait};
+use harness::{Connection, Ensemble, EnsembleOptions, Op, wait};
 
 /// Number of clients on each member.
 const CLIENTS: usize = 2;
@@ -278,7 +278,7 @@ fn abandoned_reconnect_does_not_take_the_session_from_its_connection() {
     let written = witness.send(&Op::set_data("/requests", b"", 0)).unwrap();
     ensemble.resume(frozen);
     assert_eq!(witness.expect_reply().xid, written);
-    assert_eq!(client.call(&Op::sync("/requests")).err, 0);
+    client.succeed(&Op::sync("/requests"));
     assert_eq!(client.call(&Op::get_data("/requests", false)).data().1.version, 1);
 }
 
@@ -333,7 +333,7 @@ fn member_without_a_leader_disconnects_clients_before_their_timeout() {
     // count.
     let (mut long_timeout, _) = Connection::open(remaining, 2 * SHORT_MS);
     let (mut closed, _) = Connection::open(remaining, 4_000);
-    assert_eq!(closed.call(&Op::close_session()).err, 0);
+    closed.succeed(&Op::close_session());
     let (mut short_timeout, _) = Connection::open(remaining, SHORT_MS);
 
     let start = Instant::now();
@@ -352,12 +352,12 @@ fn member_without_a_leader_disconnects_clients_before_their_timeout() {
 fn session_is_closed_when_its_client_does_not_wait_for_the_reply() {
     let ensemble = Ensemble::start(&EnsembleOptions::members(1).with_config_line(TIMEOUT_MAX));
     let (mut other, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
-    assert_eq!(other.call(&Op::create("/large", &[b'x'; 200_000], PERSISTENT)).err, 0);
+    other.succeed(&Op::create("/large", &[b'x'; 200_000], PERSISTENT));
 
     for number in 0..30 {
         let path = format!("/gone-{number}");
         let (mut client, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
-        assert_eq!(client.call(&Op::create(&path, b"", EPHEMERAL)).err, 0);
+        client.succeed(&Op::create(&path, b"", EPHEMERAL));
 
         // One write, so that everything is sent before the socket is closed while replies are still
         // in flight.
@@ -376,7 +376,7 @@ fn session_is_closed_when_its_client_disconnects_while_a_read_waits_for_a_write(
     let ensemble = Ensemble::start(&options.with_config_line("corral.syncDelayMs=200"));
     let (mut other, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
     let (mut client, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
-    assert_eq!(client.call(&Op::create("/gone", b"", EPHEMERAL)).err, 0);
+    client.succeed(&Op::create("/gone", b"", EPHEMERAL));
 
     let ops = [Op::set_data("/gone", b"", -1), Op::get_data("/gone", false), Op::close_session()];
     client.send_at_once(ops);

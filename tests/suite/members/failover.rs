@@ -6,8 +6,7 @@ use harness::connection::ConnectRequest;
 use harness::load::WriteRecord;
 use harness::load_check::check_load;
 use harness::op::flags::{EPHEMERAL, PERSISTENT};
-use harness::tree::TreeSnapshot;
-use harness::{Connection, Ensemble, EnsembleOptions, Load, Op, ServerKind, wait};
+use harness::{Connection, Ensemble, EnsembleOptions, Load, Op, wait};
 
 /// Writes that every session must complete before and after each fault.
 const WRITES_PER_PHASE: u64 = 20;
@@ -19,17 +18,8 @@ const SESSIONS: usize = 6;
 /// running.
 #[track_caller]
 fn check(ensemble: &Ensemble, load: &Load, after: &str) {
-    let records = load.pause();
-    let znodes = check_load(&ensemble.addresses(), &records);
-
-    let unknown: usize = records
-        .iter()
-        .map(|record| record.fixed_names.values().filter(|acknowledged| !**acknowledged).count())
-        .sum();
-    eprintln!(
-        "after {after}: {} acknowledged writes, {unknown} unknown creates, {znodes} znodes",
-        load.acknowledged()
-    );
+    eprintln!("checking the members after {after}");
+    check_load(&ensemble.addresses(), &load.pause());
     load.resume();
 }
 
@@ -79,40 +69,28 @@ fn successive_leader_crashes_lose_no_acknowledged_write() {
 
 #[test]
 fn frozen_leader_is_replaced_and_follows_after_it_resumes() {
-    let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_slow_elections());
-    let load = Load::start(&ensemble.addresses(), SESSIONS);
-    load.wait_for_progress(WRITES_PER_PHASE);
-
-    let frozen = ensemble.wait_for_leader();
-    ensemble.pause(frozen);
-    let new = wait::until("another member led", || ensemble.leader().filter(|leader| *leader != frozen));
-    load.wait_for_progress(WRITES_PER_PHASE);
-
-    ensemble.resume(frozen);
-    ensemble.wait_until_serving();
-    assert_ne!(ensemble.wait_for_leader(), frozen, "the returning member replaced a healthy leader ({new})");
-    check(&ensemble, &load, "a frozen leader");
+    check_leader_is_replaced(Ensemble::pause, Ensemble::resume);
 }
 
 #[test]
 fn partitioned_leader_is_replaced_and_follows_after_the_partition() {
+    check_leader_is_replaced(|ensemble, id| ensemble.isolate(id), |ensemble, id| ensemble.reconnect(id));
+}
+
+fn check_leader_is_replaced(begin_fault: fn(&mut Ensemble, usize), end_fault: fn(&mut Ensemble, usize)) {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_relays().with_slow_elections());
     let load = Load::start(&ensemble.addresses(), SESSIONS);
     load.wait_for_progress(WRITES_PER_PHASE);
 
-    let isolated = ensemble.wait_for_leader();
-    ensemble.isolate(isolated);
-    let new = wait::until("another member led", || ensemble.leader().filter(|leader| *leader != isolated));
+    let old = ensemble.wait_for_leader();
+    begin_fault(&mut ensemble, old);
+    let new = wait::until("another member led", || ensemble.leader().filter(|leader| *leader != old));
     load.wait_for_progress(WRITES_PER_PHASE);
 
-    ensemble.reconnect(isolated);
+    end_fault(&mut ensemble, old);
     ensemble.wait_until_serving();
-    assert_ne!(
-        ensemble.wait_for_leader(),
-        isolated,
-        "the returning member replaced a healthy leader ({new})"
-    );
-    check(&ensemble, &load, "a leader partition");
+    assert_ne!(ensemble.wait_for_leader(), old, "the returning member replaced a healthy leader ({new})");
+    check(&ensemble, &load, "the return of the leader");
 }
 
 #[test]
@@ -182,7 +160,7 @@ fn two_of_three_members_serve_and_one_does_not() {
     ensemble.wait_until_serving();
     let (mut client, again) = Connection::connect(remaining, &ConnectRequest::resume(&response, 0));
     assert_eq!(again.session, response.session, "the session must survive the loss of the quorum");
-    assert_eq!(client.call(&Op::exists("/by-two", false)).err, 0);
+    client.succeed(&Op::exists("/by-two", false));
 }
 
 #[test]
@@ -215,7 +193,7 @@ fn member_that_cannot_reach_its_leader_disconnects_its_clients() {
 #[track_caller]
 fn check_client_moves(from: SocketAddr, to: SocketAddr, fault: impl FnOnce()) {
     let (mut client, response) = Connection::open(from, 30_000);
-    assert_eq!(client.call(&Op::create("/lock", b"", EPHEMERAL)).err, 0);
+    client.succeed(&Op::create("/lock", b"", EPHEMERAL));
 
     fault();
     // The client must keep sending. The other members expire a session that has been silent for its

@@ -4,7 +4,6 @@
 //! `consensus/src/simulation/scenarios/fresh_reads.rs` has each pair of writer and reader.
 
 use harness::codes::NO_NODE;
-use harness::op::flags::PERSISTENT;
 use harness::{Connection, Ensemble, EnsembleOptions, Op, ServerKind, wait};
 
 /// Long enough that no client is disconnected during a test.
@@ -66,7 +65,7 @@ fn follower_that_is_cut_off_answers_a_read_only_without_the_key() {
         }
 
         send_and_see_it_wait(&ensemble, follower, &mut reader, &read);
-        assert_eq!(other.call(&Op::ping()).err, 0);
+        other.succeed(&Op::ping());
         ensemble.reconnect(follower);
         assert_eq!(reader.expect_reply().err, 0);
     }

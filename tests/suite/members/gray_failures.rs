@@ -10,9 +10,7 @@ use harness::connection::ConnectRequest;
 use harness::disk_faults::DiskFault;
 use harness::op::flags::{EPHEMERAL, PERSISTENT};
 use harness::session::Session;
-use harness::{
-    Connection, Ensemble, EnsembleOptions, Op, ServerKind, corral_binary, output_text, run_corral, wait,
-};
+use harness::{Connection, Ensemble, EnsembleOptions, Op, corral_binary, output_text, run_corral, wait};
 use rustix::fs::{CWD, FileType, Mode, OFlags};
 
 /// Session timeout that outlasts every fault of these tests.
@@ -74,7 +72,7 @@ fn leader_with_a_blocked_log_output_goes_on_and_says_so() {
     let (ensemble, pipes) = start_with_pipes(&options().with_slow_elections());
     let leader = ensemble.wait_for_leader();
     let (mut holder, _) = Connection::open(ensemble.address(leader), TIMEOUT_MS);
-    assert_eq!(holder.call(&Op::create("/lock", b"", EPHEMERAL)).err, 0);
+    holder.succeed(&Op::create("/lock", b"", EPHEMERAL));
 
     // Fill the pipe, so that the leader's next log line blocks.
     let mut pipe = &pipes[leader - 1];
@@ -82,11 +80,11 @@ fn leader_with_a_blocked_log_output_goes_on_and_says_so() {
 
     // The leader logs the expiry of this session.
     let (mut silent, _) = Connection::open(ensemble.address(leader), 4_000);
-    assert_eq!(silent.call(&Op::create("/silent", b"", EPHEMERAL)).err, 0);
+    silent.succeed(&Op::create("/silent", b"", EPHEMERAL));
     wait::until("the session expired", || {
         (holder.call(&Op::exists("/silent", false)).err == NO_NODE).then_some(())
     });
-    assert_eq!(holder.call(&Op::set_data("/lock", b"", -1)).err, 0);
+    holder.succeed(&Op::set_data("/lock", b"", -1));
     wait_for_text(&ensemble, leader, &["status"], "has a blocked log output");
 
     // Drain the pipe.
@@ -231,6 +229,6 @@ fn large_write_passes_a_slow_link() {
 
     let (mut client, _) = Connection::open(ensemble.address(leader), TIMEOUT_MS);
     let data: Vec<u8> = std::iter::repeat_with(|| fastrand::u8(..)).take(900_000).collect();
-    assert_eq!(client.call(&Op::create("/large", &data, PERSISTENT)).err, 0);
+    client.succeed(&Op::create("/large", &data, PERSISTENT));
     write_through(&ensemble, &ensemble.others(leader));
 }

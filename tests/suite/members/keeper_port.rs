@@ -9,7 +9,6 @@ use harness::codes::{
     BAD_ARGUMENTS, CHILDREN_CHANGED, CREATED, DELETED, MALFORMED, NO_NODE, NODE_EXISTS, SYSTEM_ERROR,
     UNIMPLEMENTED,
 };
-use harness::connection::ConnectRequest;
 use harness::op::flags::{EPHEMERAL, PERSISTENT, SEQUENTIAL};
 use harness::watches::Watch;
 use harness::{Connection, Ensemble, EnsembleOptions, Op, wait};
@@ -142,7 +141,7 @@ fn lists_have_keepers_format_and_set_a_child_watch() {
     let ensemble = Ensemble::start(&options(1));
     let mut keeper = open_keeper(&ensemble, 1);
     for (path, flags) in [("/a", PERSISTENT), ("/a/e", EPHEMERAL), ("/a/p", PERSISTENT)] {
-        assert_eq!(keeper.call(&Op::create(path, b"x", flags)).err, 0);
+        keeper.succeed(&Op::create(path, b"x", flags));
     }
 
     // After the path come the watch flag and a filter: 0 for all children, 1 for those that are not
@@ -179,7 +178,7 @@ fn only_a_multi_read_may_exceed_the_limits_of_the_client_port() {
     let ensemble = Ensemble::start(&options(1));
     let mut keeper = open_keeper(&ensemble, 1);
     let data: Vec<u8> = (0..1_000_000_u32).map(|byte| (byte % 251) as u8).collect();
-    assert_eq!(keeper.call(&Op::create("/large", &data, PERSISTENT)).err, 0);
+    keeper.succeed(&Op::create("/large", &data, PERSISTENT));
     let large = keeper.call(&Op::get_data("/large", false)).body;
 
     // The request has 2 MB, and the reply 40 MB. The write behind it keeps its place.

@@ -11,10 +11,9 @@ use harness::codes::{CREATED, DATA_CHANGED};
 use harness::connection::{ConnectRequest, Reply};
 use harness::load::WriteRecord;
 use harness::load_check::check_load;
-use harness::op::flags::PERSISTENT;
 use harness::watcher::{ReceivedEvent, Watcher};
 use harness::watches::ReconnectBehavior;
-use harness::{Connection, Ensemble, EnsembleOptions, Load, Op, Packet, ServerKind, wait};
+use harness::{Connection, Ensemble, EnsembleOptions, Load, Op, wait};
 
 /// Longer than any fault of these tests.
 const TIMEOUT_MS: i32 = 30_000;
@@ -224,7 +223,7 @@ fn write_until_stopped(member: SocketAddr, writer: usize, stop: &AtomicBool, wri
     let mut data: Vec<u8> = std::iter::repeat_with(|| random.u8(..)).take(WRITE_BYTES).collect();
     while !stop.load(Ordering::SeqCst) {
         data.rotate_left(1);
-        assert_eq!(client.call(&Op::set_data(&path, &data, -1)).err, 0);
+        client.succeed(&Op::set_data(&path, &data, -1));
         written.fetch_add(WRITE_BYTES as u64, Ordering::SeqCst);
         // Several times the rate of the slow disk, but less than the maximum.
         std::thread::sleep(Duration::from_millis(20));

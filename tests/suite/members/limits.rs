@@ -8,13 +8,12 @@ use std::io::{ErrorKind, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
-use bytes::BytesMut;
 use harness::codes::{NO_NODE, THROTTLED};
 use harness::connection::ConnectRequest;
 use harness::disk_faults::DiskFault;
 use harness::ensemble::parse_metric;
 use harness::op::flags::PERSISTENT;
-use harness::{Connection, Ensemble, EnsembleOptions, Op, ServerKind, corral_binary, wait};
+use harness::{Connection, Ensemble, EnsembleOptions, Op, corral_binary, wait};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The longest session timeout, because some clients are idle during hundreds of log syncs.
@@ -117,7 +116,7 @@ fn writes_in_flight_are_limited_while_others_write() {
 
     let ops: Vec<Op> = (0..60).map(|number| create(&format!("/pipelined-{number}"), 1)).collect();
     pipelined.send_at_once(ops);
-    assert_eq!(other.call(&Op::exists("/", false)).err, 0);
+    other.succeed(&Op::exists("/", false));
     for xid in 1..=60 {
         let reply = pipelined.expect_reply();
         assert_eq!((reply.xid, reply.err), (xid, 0));
@@ -209,10 +208,10 @@ fn requests_throttled_for_too_long_are_rejected_in_order() {
     let errors: Vec<i32> = client.send_at_once(ops).map(|_| client.expect_reply().err).collect();
     assert_eq!(errors, [0, THROTTLED, THROTTLED, THROTTLED, 0, 0, 0]);
 
-    assert_eq!(client.call(&Op::exists("/done", false)).err, 0);
+    client.succeed(&Op::exists("/done", false));
     assert_eq!(client.call(&Op::exists("/refused", false)).err, NO_NODE);
     ensemble.wait_for_metric(1, "throttled_ops", 3);
-    assert_eq!(client.call(&Op::close_session()).err, 0);
+    client.succeed(&Op::close_session());
 }
 
 #[test]

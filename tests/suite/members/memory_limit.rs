@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use harness::codes::{NO_NODE, SYSTEM_ERROR, THROTTLED};
 use harness::op::flags::{EPHEMERAL, PERSISTENT};
-use harness::{CallOutcome, Connection, Ensemble, EnsembleOptions, Op, ServerKind, Session, wait};
+use harness::{CallOutcome, Connection, Ensemble, EnsembleOptions, Op, Session, wait};
 
 /// Longer than any fault of these tests.
 const TIMEOUT_MS: i32 = 30_000;
@@ -109,7 +109,7 @@ impl Writer {
 fn with_session<T>(ensemble: &Ensemble, member: usize, run: impl FnOnce(&mut Connection) -> T) -> T {
     let (mut client, _) = Connection::open(ensemble.address(member), TIMEOUT_MS);
     let result = run(&mut client);
-    assert_eq!(client.call(&Op::close_session()).err, 0);
+    client.succeed(&Op::close_session());
     result
 }
 
@@ -132,7 +132,7 @@ fn check(ensemble: &Ensemble, writers: &[Writer]) {
 
     for member in ensemble.ids() {
         let znodes: BTreeSet<String> = with_session(ensemble, member, |client| {
-            assert_eq!(client.call(&Op::sync(ROOT)).err, 0);
+            client.succeed(&Op::sync(ROOT));
             client.call(&Op::get_children(ROOT, false)).children().into_iter().collect()
         });
         for writer in writers {
@@ -186,8 +186,7 @@ fn member_at_memory_limit_rejects_only_growing_writes_also_after_failover() {
         .with_admin()
         .with_config_line(&format!("corral.memoryMaxMiB={}", MEMORY_MAX >> 20));
     let mut ensemble = Ensemble::start(&options);
-    let created = with_session(&ensemble, 1, |client| client.call(&Op::create(ROOT, b"", PERSISTENT)).err);
-    assert_eq!(created, 0);
+    with_session(&ensemble, 1, |client| client.create(ROOT));
 
     // Fill the memory until all writers are rejected.
     let members = ensemble.addresses();
@@ -320,9 +319,7 @@ fn memory_limit_of_the_leader_applies_to_all_members() {
     }
 
     assert_eq!(ensemble.wait_for_leader(), leader);
-    let created =
-        with_session(&ensemble, leader, |client| client.call(&Op::create(ROOT, b"", PERSISTENT)).err);
-    assert_eq!(created, 0);
+    with_session(&ensemble, leader, |client| client.create(ROOT));
     let mut writer = Writer::open(&ensemble.addresses(), 0);
     assert!((0..200).all(|_| !writer.create()), "a write was rejected by the limit of a follower");
     check(&ensemble, std::slice::from_ref(&writer));

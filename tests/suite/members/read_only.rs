@@ -67,7 +67,7 @@ fn linearizable_reads_do_not_hold_a_read_only_client_back() {
     isolate(&mut ensemble, 1);
 
     let (mut client, _) = Connection::connect(ensemble.address(1), &read_only_request());
-    assert_eq!(client.call(&Op::exists("/", false)).err, 0);
+    client.succeed(&Op::exists("/", false));
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn member_without_quorum_serves_reads_until_there_is_a_leader() {
     let id = ensemble.follower();
 
     let (mut writer, _) = Connection::open(ensemble.address(id), TIMEOUT_MS);
-    assert_eq!(writer.call(&Op::create("/a", b"x", PERSISTENT)).err, 0);
+    writer.succeed(&Op::create("/a", b"x", PERSISTENT));
     let (mut global_client, global) = Connection::connect(ensemble.address(id), &read_only_request());
     assert_eq!(global.read_only, Some(false), "a member with a quorum must not be read-only");
     let seen = global_client.call(&Op::get_data("/a", false)).zxid;
@@ -138,9 +138,9 @@ fn member_without_quorum_serves_reads_until_there_is_a_leader() {
     assert_eq!(local_client.call(&Op::get_children("/", true)).children(), ["a", "zookeeper"]);
     assert_eq!(local_client.call(&Op::exists("/b", true)).err, NO_NODE);
     assert_eq!(local_client.call(&Watch::Recursive.set_request("/a")).err, 0);
-    assert_eq!(local_client.call(&Op::set_watches(seen, [&["/a"], &["/b"], &["/"]])).err, 0);
-    assert_eq!(local_client.call(&Op::ping()).err, 0);
-    assert_eq!(local_client.call(&Op::auth("digest", b"joe:secret")).err, 0);
+    local_client.succeed(&Op::set_watches(seen, [&["/a"], &["/b"], &["/"]]));
+    local_client.succeed(&Op::ping());
+    local_client.succeed(&Op::auth("digest", b"joe:secret"));
     assert_eq!(local_client.call(&Op::who_am_i()).identities().len(), 2);
 
     let four_letter = |word: &str| ensemble.four_letter(id, word).unwrap();
@@ -157,7 +157,7 @@ fn member_without_quorum_serves_reads_until_there_is_a_leader() {
     // A read-only session can be closed, or resumed over another connection to the same member.
     let (mut other, ended) = Connection::connect(ensemble.address(id), &read_only_request());
     assert_ne!(ended.session, local.session);
-    assert_eq!(other.call(&Op::close_session()).err, 0);
+    other.succeed(&Op::close_session());
     other.expect_disconnect();
 
     local_client.disconnect();

@@ -7,14 +7,11 @@ use harness::codes::{
 };
 use harness::faults::replace_member;
 use harness::load_check::check_load;
-use harness::op::flags::PERSISTENT;
 use harness::ports::PortRange;
 use harness::{Connection, Ensemble, EnsembleOptions, Load, Op, ServerKind, corral_command, output_text};
 use proto::jute::write::Writer;
 
 use crate::opcode;
-
-const TIMEOUT_MS: i32 = 30_000;
 
 /// Fields of a `reconfig` request: joining servers, ids of leaving ones, the complete new list, and
 /// the configuration version to replace.
@@ -107,7 +104,7 @@ fn invalid_reconfig_is_rejected_without_effect() {
     let err = client.call(&leave("three").to_op()).err;
     assert_eq!(err, if ServerKind::under_test().is_apache() { MALFORMED } else { BAD_ARGUMENTS });
     assert_eq!(config(&mut client), before);
-    assert_eq!(client.call(&Op::ping()).err, 0);
+    client.succeed(&Op::ping());
 }
 
 /// Credentials of the super user, and their digest for the configuration.
@@ -117,7 +114,7 @@ const SUPER_DIGEST: &str = "DigestAuthenticationProvider.superDigest=super:lK75j
 /// Opens a session that may reconfigure, and waits until the member list is published.
 fn open_as_super_user(ensemble: &Ensemble, id: usize) -> Connection {
     let mut client = ensemble.open(id);
-    assert_eq!(client.call(&Op::auth("digest", b"super:secret")).err, 0);
+    client.succeed(&Op::auth("digest", b"super:secret"));
     harness::wait::until("the member list was published", || (!config(&mut client).is_empty()).then_some(()));
     client
 }

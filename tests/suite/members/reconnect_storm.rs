@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 
 use harness::codes::{CHILDREN_CHANGED, DELETED};
 use harness::load_check::check_load;
-use harness::op::flags::PERSISTENT;
 use harness::watches::ReconnectBehavior;
 use harness::{
     Connection, Ensemble, EnsembleOptions, IdleSessions, Load, Op, ServerKind, Session, Watcher,
@@ -136,7 +135,7 @@ fn mass_expiry_deletes_all_ephemerals_and_notifies_all_watchers() {
     // One-shot watches on some of the ephemerals and on their parent.
     let watched: BTreeSet<String> = all.iter().take(50).cloned().collect();
     for path in &watched {
-        assert_eq!(client.call(&Op::exists(path, true)).err, 0);
+        client.succeed(&Op::exists(path, true));
     }
     assert_eq!(client.call(&Op::get_children(PARENT, true)).children().len(), session_count());
 

@@ -47,19 +47,19 @@ fn expired_znodes_are_deleted_also_after_a_leader_change() {
 
     // These stay: they have children, were never used, are not expired, or do not expire.
     client.succeed(&Op::create_container("/used"));
-    client.succeed(&Op::create("/used/child", b"", PERSISTENT));
+    client.create("/used/child");
     client.succeed(&Op::create_container("/unused"));
 
     // In one transaction, or the parent could expire before it has its child.
     let family = [Op::create_ttl("/parent", b"", 1), Op::create("/parent/child", b"", EPHEMERAL)];
     client.succeed(&Op::multi(&family));
     client.succeed(&Op::create_ttl("/long", b"", 3_600_000));
-    client.succeed(&Op::create("/plain", b"", PERSISTENT));
+    client.create("/plain");
 
     // These are deleted: an expired one, and a container that loses its last child.
     client.succeed(&Op::create_ttl("/short", b"", 1));
     client.succeed(&Op::create_container("/emptied"));
-    client.succeed(&Op::create("/emptied/child", b"", PERSISTENT));
+    client.create("/emptied/child");
 
     // Watches report the deletion like any other, on every member.
     let mut watcher = ensemble.open(leader);
@@ -110,10 +110,10 @@ fn quota_is_enforced_on_every_member_and_after_a_leader_change() {
     let mut client = ensemble.open(survivor);
 
     client.succeed(&Op::create("/a", b"12", PERSISTENT));
-    client.succeed(&Op::create("/zookeeper/quota/a", b"", PERSISTENT));
+    client.create("/zookeeper/quota/a");
     let limits = b"count=-1,bytes=-1=;byteHardLimit=10;countHardLimit=3";
     client.succeed(&Op::create("/zookeeper/quota/a/zookeeper_limits", limits, PERSISTENT));
-    client.succeed(&Op::create("/zookeeper/quota/a/zookeeper_stats", b"", PERSISTENT));
+    client.create("/zookeeper/quota/a/zookeeper_stats");
     assert_eq!(usage(&mut client), "count=1,bytes=2");
 
     client.succeed(&Op::create("/a/b", b"1234", EPHEMERAL));
@@ -167,14 +167,14 @@ fn quota_that_would_limit_nothing_is_refused() {
     let ensemble = Ensemble::start(&EnsembleOptions::members(1));
     let mut client = ensemble.open(1);
     let limits = "/zookeeper/quota/a/zookeeper_limits";
-    client.succeed(&Op::create("/zookeeper/quota/a", b"", PERSISTENT));
+    client.create("/zookeeper/quota/a");
 
     let mut assert_refused =
         |request: Op| assert_eq!(client.call(&request).err, BAD_ARGUMENTS, "{request:?}");
     assert_refused(Op::create(limits, b"count=-1,bytes=10MB", PERSISTENT));
     assert_refused(Op::create("/zookeeper/quota/zookeeper_limits", b"count=5,bytes=-1", PERSISTENT));
 
-    client.succeed(&Op::create(limits, b"", PERSISTENT));
+    client.create(limits);
     for (text, code) in [
         ("count=5,bytes=-1", 0),
         ("count=-1,bytes=-1=;byteHardLimit=-1;countHardLimit=5\n", 0),

@@ -4,11 +4,10 @@
 //! `NoNode` (-101) means that the watch was set.
 
 use harness::codes::{CREATED, NO_NODE, SYSTEM_ERROR};
-use harness::connection::ConnectRequest;
 use harness::op::flags::{EPHEMERAL, PERSISTENT};
 use harness::tree::pipeline;
 use harness::watches::Watch;
-use harness::{Connection, Ensemble, EnsembleOptions, Op, Packet, ServerKind};
+use harness::{Connection, Ensemble, EnsembleOptions, Op, Packet};
 
 const TIMEOUT_MS: i32 = 60_000;
 
@@ -44,13 +43,13 @@ fn largest_watcher_is_disconnected_and_keeps_its_session_and_its_watches() {
     ensemble.wait_for_metric(1, "corral_watches_refused", 1);
     ensemble.wait_for_line(1, &["Too many watches", "corral.memoryMaxMiB"]);
     assert!(ensemble.ask(1, &["status"]).to_string().contains("has disconnected its largest watcher"));
-    assert_eq!(modest.call(&Op::exists("/lock", false)).err, 0);
+    modest.succeed(&Op::exists("/lock", false));
 
     // Its list needs memory too, but that must not keep it from returning.
     let mut greedy = ensemble.reattach(1, &session, seen);
     let paths: Vec<_> = (0..granted - 10).map(long_path).collect();
     for part in paths.iter().map(String::as_str).collect::<Vec<_>>().chunks(14) {
-        assert_eq!(greedy.call(&Op::set_watches(seen, [&[], part, &[]])).err, 0);
+        greedy.succeed(&Op::set_watches(seen, [&[], part, &[]]));
     }
     let last = paths.last().unwrap();
     assert_eq!(greedy.call_with_events(&Op::create(last, b"", PERSISTENT)).0, [(CREATED, last.clone())]);
@@ -64,7 +63,7 @@ fn data_displaces_watches() {
 
     let mut writer = ensemble.open(1);
     for number in 0..7 {
-        assert_eq!(writer.call(&Op::create(&format!("/{number}"), &[7; 500_000], PERSISTENT)).err, 0);
+        writer.succeed(&Op::create(&format!("/{number}"), &[7; 500_000], PERSISTENT));
     }
     watcher.expect_disconnect();
 }
@@ -86,7 +85,7 @@ fn watches_of_many_caches_stop_no_write() {
     }
 
     let mut writer = ensemble.open(1);
-    assert_eq!(writer.call(&Op::create("/config", &[7; 900_000], PERSISTENT)).err, 0);
+    writer.succeed(&Op::create("/config", &[7; 900_000], PERSISTENT));
     ensemble.wait_for_metric(1, "corral_watches_refused", 0);
     ensemble.wait_for_metric_in(1, "corral_watches_left_out", 1..);
 

@@ -90,7 +90,7 @@ fn advised_import_works_as_printed_on_anonymous_volumes() {
     zookeeper.start_all();
 
     // Leave ZooKeeper's files behind.
-    assert_eq!(zookeeper.open(1).call(&Op::create("/kept", b"value", PERSISTENT)).err, 0);
+    zookeeper.open(1).succeed(&Op::create("/kept", b"value", PERSISTENT));
     zookeeper.stop(1);
 
     let variable = "--env=ZOO_CFG_EXTRA=tickTime=1000\ndataLogDir=/data\n";

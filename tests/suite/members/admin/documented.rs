@@ -91,11 +91,11 @@ fn long_names_do_not_inflate_the_metrics() {
         (format!("/zookeeper/quota/{name}/zookeeper_limits"), "count=-1,bytes=-1=;countHardLimit=1"),
         (format!("/zookeeper/quota/{name}/zookeeper_stats"), ""),
     ] {
-        assert_eq!(client.call(&Op::create(&path, data.as_bytes(), PERSISTENT)).err, 0);
+        client.succeed(&Op::create(&path, data.as_bytes(), PERSISTENT));
     }
 
     assert_ne!(client.call(&Op::create(&format!("/{name}/a"), b"", PERSISTENT)).err, 0);
-    assert_eq!(client.call(&Op::get_data(&format!("/{name}"), false)).err, 0);
+    client.succeed(&Op::get_data(&format!("/{name}"), false));
 
     for text in [ensemble.page(1, "/metrics"), ensemble.page(1, "/commands/monitor"), ensemble.log(1)] {
         assert!(text.len() < name.len(), "{} bytes", text.len());

@@ -170,9 +170,9 @@ fn clients(cluster: &AdminEnsemble, id: usize) -> [Connection; 2] {
     let (mut one, first) = cluster.client(id);
     let (mut two, second) = cluster.client(id);
     let _may_exist = one.call(&Op::create("/made", b"", PERSISTENT));
-    assert_eq!(one.call(&Op::create(&format!("/held-{id}"), b"", EPHEMERAL)).err, 0);
-    assert_eq!(one.call(&Op::sync("/made")).err, 0);
-    assert_eq!(one.call(&Op::get_data("/made", true)).err, 0);
+    one.succeed(&Op::create(&format!("/held-{id}"), b"", EPHEMERAL));
+    one.succeed(&Op::sync("/made"));
+    one.succeed(&Op::get_data("/made", true));
     assert_eq!(two.call(&Op::exists("/missing", true)).err, NO_NODE);
 
     // Corral lists a watch once it is replicated, and the reply does not wait for that.

@@ -8,7 +8,6 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 
 use harness::codes::{CREATED, DATA_CHANGED, DELETED, NO_NODE};
 use harness::connection::{ConnectRequest, PING_XID};
-use harness::op::flags::PERSISTENT;
 use harness::ports::PortRange;
 use harness::watches::Watch;
 use harness::{ConnectResponse, Connection, Ensemble, EnsembleOptions, Op, is_apache, wait};
@@ -129,12 +128,12 @@ fn every_member_lists_all_watches_and_their_home_members() {
     let (mut one, first) = cluster.client(1);
     let (mut two, second) = cluster.client(2);
     one.create("/made");
-    assert_eq!(one.call(&Op::get_data("/made", true)).err, 0);
+    one.succeed(&Op::get_data("/made", true));
     assert_eq!(one.call(&Op::exists("/missing", true)).err, NO_NODE);
     assert_eq!(one.call(&Watch::Recursive.set_request("/tree")).err, 0);
-    assert_eq!(two.call(&Op::sync("/made")).err, 0);
-    assert_eq!(two.call(&Op::get_children("/", true)).err, 0);
-    assert_eq!(two.call(&Op::exists("/made", true)).err, 0);
+    two.succeed(&Op::sync("/made"));
+    two.succeed(&Op::get_children("/", true));
+    two.succeed(&Op::exists("/made", true));
 
     // The top byte of a session id is the member that created it, so the first session is listed
     // first.
@@ -215,7 +214,7 @@ fn every_member_lists_all_watches_and_their_home_members() {
     assert_eq!(cluster.command(1, "wchc")["session_id_to_home_member"], json!({ &a_text: 3, &b_text: 2 }));
 
     // Watches of a closed session are not listed.
-    assert_eq!(one.call(&Op::close_session()).err, 0);
+    one.succeed(&Op::close_session());
     cluster.wait_for_word("wchc", &format!("{b:#x}\n\t/\n\n"));
 }
 
@@ -225,8 +224,8 @@ fn metrics_count_armed_fired_and_replayed_watches() {
     let (mut client, response) = cluster.client(1);
     let (mut writer, _) = cluster.client(2);
     writer.create("/made");
-    assert_eq!(client.call(&Op::sync("/made")).err, 0);
-    assert_eq!(client.call(&Op::get_data("/made", true)).err, 0);
+    client.succeed(&Op::sync("/made"));
+    client.succeed(&Op::get_data("/made", true));
     assert_eq!(client.call(&Op::exists("/missing", true)).err, NO_NODE);
 
     let armed =
@@ -245,7 +244,7 @@ fn metrics_count_armed_fired_and_replayed_watches() {
     assert!((1.0..=2.0).contains(&cluster.metric(1, "corral_watch_reports_total")));
 
     // One watch fires, and its connected client receives the event.
-    assert_eq!(writer.call(&Op::set_data("/made", b"new", -1)).err, 0);
+    writer.succeed(&Op::set_data("/made", b"new", -1));
     assert_eq!(client.expect_event(), (DATA_CHANGED, "/made".to_owned()));
     cluster.wait_for(1, "corral_watch_events_fired_total", 1.0);
     cluster.wait_for(2, "corral_watch_events_fired_total", 0.0);
@@ -345,7 +344,7 @@ fn member_serves_clients_when_its_admin_ports_are_taken() {
     cluster.ensemble.start_all();
 
     let (mut client, _) = cluster.client(1);
-    assert_eq!(client.call(&Op::exists("/", false)).err, 0);
+    client.succeed(&Op::exists("/", false));
     let log = cluster.ensemble.log(1);
     assert_eq!(log.matches("the member runs without it").count(), 2, "{log}");
 }

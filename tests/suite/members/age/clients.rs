@@ -50,8 +50,8 @@ impl Fixture {
     /// has grown by at most `growth_mib_max`.
     #[track_caller]
     fn check(&mut self, growth_mib_max: u64) {
-        assert_eq!(self.probe_client.call(&Op::get_data("/large", false)).err, 0);
-        assert_eq!(self.probe_client.call(&Op::set_data("/small", &[1; 20_000], -1)).err, 0);
+        self.probe_client.succeed(&Op::get_data("/large", false));
+        self.probe_client.succeed(&Op::set_data("/small", &[1; 20_000], -1));
         let growth = self.ensemble.peak_memory_mib(1) - self.initial_mib;
         assert!(growth <= growth_mib_max, "the member has grown by {growth} MiB");
     }
@@ -77,7 +77,7 @@ fn fast_writers_take_no_memory_and_keep_their_sessions() {
     let requests = encode_request(1, &Op::set_data("/small", b"x", -1)).repeat(100_000);
     let register = |number| {
         let mut writer = Connection::open(fixture.ensemble.address(1), 6_000).0;
-        assert_eq!(writer.call(&Op::create(&format!("/small/{number}"), b"", EPHEMERAL)).err, 0);
+        writer.succeed(&Op::create(&format!("/small/{number}"), b"", EPHEMERAL));
         writer.into_stream()
     };
     let writers: Vec<_> = (0..16).map(register).collect();
@@ -126,7 +126,7 @@ fn paused_readers_of_replaced_values_make_room() {
 
     let mut paused = Vec::new();
     for (version, reader) in (1..=200).zip(fixture.open_clients(200)) {
-        assert_eq!(fixture.probe_client.call(&Op::set_data("/large", &large(version), -1)).err, 0);
+        fixture.probe_client.succeed(&Op::set_data("/large", &large(version), -1));
         paused.push(send_and_pause(reader, &reads));
     }
 
@@ -142,7 +142,7 @@ fn clients_that_stop_within_a_request_make_room() {
     let paused: Vec<_> = fixture.open_clients(300).into_iter().map(pause).collect();
 
     // This write queues behind all of them, so the member must close many of them at a time.
-    assert_eq!(fixture.probe_client.call(&Op::set_data("/large", &large(2), -1)).err, 0);
+    fixture.probe_client.succeed(&Op::set_data("/large", &large(2), -1));
     fixture.check(GROWTH_MIB_MAX);
     fixture.ensemble.wait_for_line(1, &["Closing a slow client"]);
 

@@ -21,7 +21,7 @@ fn open(ensemble: &Ensemble, id: usize) -> Connection {
 
 #[track_caller]
 fn create(client: &mut Connection, path: &str, data: &[u8]) {
-    assert_eq!(client.call(&Op::create(path, data, PERSISTENT)).err, 0);
+    client.succeed(&Op::create(path, data, PERSISTENT));
 }
 
 /// Performs the writes in multis of a thousand.

@@ -3,7 +3,7 @@
 use harness::codes::{
     AUTH_FAILED, CHILDREN_CHANGED, CREATED, DATA_CHANGED, DELETED, INVALID_ACL, NO_AUTH, NO_NODE,
 };
-use harness::connection::{ConnectRequest, create_with_acl_entries};
+use harness::connection::create_with_acl_entries;
 use harness::op::flags::PERSISTENT;
 use harness::watches::Watch;
 use harness::{Connection, Ensemble, EnsembleOptions, Op, Packet, ServerKind};
@@ -21,11 +21,11 @@ fn sasl_acls_apply_on_every_member() {
 
     let (mut bob, response) = Connection::open(ensemble.address(1), TIMEOUT_MS);
     authenticate(&mut bob, "bob", "bobsecret");
-    assert_eq!(bob.call(&Op::create_with_acl("/mine", ALL, "auth", "")).err, 0);
+    bob.succeed(&Op::create_with_acl("/mine", ALL, "auth", ""));
     assert_eq!(bob.call(&Op::get_acl("/mine")).acl(), ["31 sasl:bob"]);
-    assert_eq!(bob.call(&Op::create_with_acl("/everybodys", ALL, "sasl", "anybody")).err, 0);
-    assert_eq!(bob.call(&Op::create_with_acl("/eves", ALL, "sasl", "eve")).err, 0);
-    assert_eq!(bob.call(&Op::create_with_acl("/digest", ALL, "digest", "bob:hash")).err, 0);
+    bob.succeed(&Op::create_with_acl("/everybodys", ALL, "sasl", "anybody"));
+    bob.succeed(&Op::create_with_acl("/eves", ALL, "sasl", "eve"));
+    bob.succeed(&Op::create_with_acl("/digest", ALL, "digest", "bob:hash"));
     assert_eq!(bob.call(&Op::create_with_acl("/no", ALL, "sasl", "a@b@c")).err, INVALID_ACL);
 
     // The user and password, and the error codes for `/mine`, `/everybodys`, `/eves` and `/digest`.
@@ -62,7 +62,7 @@ fn sasl_acls_apply_on_every_member() {
     let mut bob = ensemble.reattach(2, &response, seen);
     assert_eq!(bob.call(&Op::set_data("/mine", b"", -1)).err, NO_AUTH);
     authenticate(&mut bob, "bob", "bobsecret");
-    assert_eq!(bob.call(&Op::set_data("/mine", b"", -1)).err, 0);
+    bob.succeed(&Op::set_data("/mine", b"", -1));
 }
 
 #[test]
@@ -92,8 +92,8 @@ fn digest_scheme_follows_its_configuration() {
         "SHA-256",
     ));
     let mut anna = ensemble.open(1);
-    assert_eq!(anna.call(&Op::auth("digest", b"super:test")).err, 0);
-    assert_eq!(anna.call(&Op::create_with_acl("/mine", ALL, "auth", "")).err, 0);
+    anna.succeed(&Op::auth("digest", b"super:test"));
+    anna.succeed(&Op::create_with_acl("/mine", ALL, "auth", ""));
     let expected = ["31 digest:super:wjySwxg860UATFtciuZ1lpzrCHrPeov6SPu/ZD56uig="];
     assert_eq!(anna.call(&Op::get_acl("/mine")).acl(), expected);
     drop(ensemble);
@@ -163,8 +163,8 @@ fn unreadable_znode_is_hidden_from_every_operation() {
     let ensemble = Ensemble::start(&EnsembleOptions::members(1));
     let mut anna = ensemble.open(1);
     let mut anonymous = ensemble.open(1);
-    assert_eq!(anna.call(&Op::auth("digest", b"anna:secret")).err, 0);
-    assert_eq!(anna.call(&Op::create_with_acl("/hidden", ALL, "auth", "")).err, 0);
+    anna.succeed(&Op::auth("digest", b"anna:secret"));
+    anna.succeed(&Op::create_with_acl("/hidden", ALL, "auth", ""));
 
     for op in [
         Op::exists("/hidden", false),
@@ -197,7 +197,7 @@ fn watch_events_are_filtered_by_acl() {
     let ensemble =
         Ensemble::start(&EnsembleOptions::members(if ServerKind::under_test().is_apache() { 1 } else { 3 }));
     let mut anna = ensemble.open(1);
-    assert_eq!(anna.call(&Op::auth("digest", b"anna:secret")).err, 0);
+    anna.succeed(&Op::auth("digest", b"anna:secret"));
     for path in ["/data", "/children", "/deleted", "/tree"] {
         anna.create(path);
     }
@@ -205,34 +205,34 @@ fn watch_events_are_filtered_by_acl() {
     for id in ensemble.ids() {
         let mut anonymous = ensemble.open(id);
         anonymous.call(&Op::sync("/"));
-        assert_eq!(anonymous.call(&Op::get_data("/data", true)).err, 0);
-        assert_eq!(anonymous.call(&Op::get_children("/children", true)).err, 0);
+        anonymous.succeed(&Op::get_data("/data", true));
+        anonymous.succeed(&Op::get_children("/children", true));
         assert_eq!(anonymous.call(&Op::exists("/created", true)).err, NO_NODE);
-        assert_eq!(anonymous.call(&Op::exists("/deleted", true)).err, 0);
+        anonymous.succeed(&Op::exists("/deleted", true));
         assert_eq!(anonymous.call(&Watch::Recursive.set_request("/tree")).err, 0);
         anonymous.create("/mark");
 
         for path in ["/data", "/children", "/deleted"] {
-            assert_eq!(anna.call(&Op::set_acl(path, ALL, "auth", "")).err, 0);
+            anna.succeed(&Op::set_acl(path, ALL, "auth", ""));
         }
-        assert_eq!(anna.call(&Op::set_data("/data", b"", -1)).err, 0);
+        anna.succeed(&Op::set_data("/data", b"", -1));
         anna.create("/children/a");
-        assert_eq!(anna.call(&Op::create_with_acl("/created", ALL, "auth", "")).err, 0);
-        assert_eq!(anna.call(&Op::delete("/deleted")).err, 0);
-        assert_eq!(anna.call(&Op::create_with_acl("/tree/hidden", ALL, "auth", "")).err, 0);
+        anna.succeed(&Op::create_with_acl("/created", ALL, "auth", ""));
+        anna.succeed(&Op::delete("/deleted"));
+        anna.succeed(&Op::create_with_acl("/tree/hidden", ALL, "auth", ""));
         anna.create("/tree/shown");
 
         // The client receives only events of readable znodes. A one-shot watch is removed even if
         // its event was filtered out.
         for path in ["/data", "/children", "/created"] {
-            assert_eq!(anna.call(&Op::set_acl(path, ALL, "world", "anyone")).err, 0);
-            assert_eq!(anna.call(&Op::set_data(path, b"", -1)).err, 0);
+            anna.succeed(&Op::set_acl(path, ALL, "world", "anyone"));
+            anna.succeed(&Op::set_data(path, b"", -1));
         }
-        assert_eq!(anna.call(&Op::delete("/children/a")).err, 0);
-        assert_eq!(anna.call(&Op::delete("/tree/shown")).err, 0);
-        assert_eq!(anna.call(&Op::delete("/tree/hidden")).err, 0);
-        assert_eq!(anna.call(&Op::delete("/created")).err, 0);
-        assert_eq!(anna.call(&Op::delete("/mark")).err, 0);
+        anna.succeed(&Op::delete("/children/a"));
+        anna.succeed(&Op::delete("/tree/shown"));
+        anna.succeed(&Op::delete("/tree/hidden"));
+        anna.succeed(&Op::delete("/created"));
+        anna.succeed(&Op::delete("/mark"));
 
         anonymous.send(&Op::sync("/")).unwrap();
         let mut events = Vec::new();
@@ -248,24 +248,24 @@ fn watch_events_are_filtered_by_acl() {
 
         // A client with the permission receives the events.
         let mut authorized = ensemble.open(id);
-        assert_eq!(authorized.call(&Op::auth("digest", b"anna:secret")).err, 0);
+        authorized.succeed(&Op::auth("digest", b"anna:secret"));
         authorized.call(&Op::sync("/"));
         for path in ["/data", "/children"] {
-            assert_eq!(anna.call(&Op::set_acl(path, ALL, "auth", "")).err, 0);
+            anna.succeed(&Op::set_acl(path, ALL, "auth", ""));
         }
         authorized.call(&Op::sync("/"));
 
-        assert_eq!(authorized.call(&Op::get_data("/data", true)).err, 0);
-        assert_eq!(authorized.call(&Op::get_children("/children", true)).err, 0);
-        assert_eq!(anna.call(&Op::set_data("/data", b"", -1)).err, 0);
+        authorized.succeed(&Op::get_data("/data", true));
+        authorized.succeed(&Op::get_children("/children", true));
+        anna.succeed(&Op::set_data("/data", b"", -1));
         assert_eq!(authorized.expect_event(), (DATA_CHANGED, "/data".to_owned()));
         anna.create("/children/a");
         assert_eq!(authorized.expect_event(), (CHILDREN_CHANGED, "/children".to_owned()));
 
         // Restore the initial state for the next member.
-        assert_eq!(anna.call(&Op::delete("/children/a")).err, 0);
+        anna.succeed(&Op::delete("/children/a"));
         for path in ["/data", "/children"] {
-            assert_eq!(anna.call(&Op::set_acl(path, ALL, "world", "anyone")).err, 0);
+            anna.succeed(&Op::set_acl(path, ALL, "world", "anyone"));
         }
     }
 }

@@ -104,7 +104,7 @@ fn required_login_admits_only_administrators() {
 
     let mut alice = server.ensemble.open(1);
     alice.call(&Op::auth("digest", b"alice:secret"));
-    assert_eq!(alice.call(&Op::set_acl("/", ALL, "auth", "")).err, 0);
+    alice.succeed(&Op::set_acl("/", ALL, "auth", ""));
     assert_eq!(logins.map(dump), [200, 403, 403, 403, 401], "a client has invented this user");
 
     let status = |options: &[&str]| server.status("http", "/commands/dump", options);

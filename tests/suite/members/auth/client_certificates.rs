@@ -75,7 +75,7 @@ fn renewal_keeps_connections_and_survives_unusable_files() {
         wait::until("the metric showed the new expiry", || (days() == 19).then_some(()));
     }
     assert!(is_accepted(&ensemble, &certificates, &alice));
-    assert_eq!(connected.call(&Op::set_data("/", b"", -1)).err, 0);
+    connected.succeed(&Op::set_data("/", b"", -1));
 
     // The certificate names another host.
     publish(&certificates, "other.crt", "other.key");

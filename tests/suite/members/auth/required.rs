@@ -1,7 +1,6 @@
 //! Tests members that require authentication.
 
 use harness::codes::{AUTH_REQUIRED, DATA_CHANGED};
-use harness::connection::ConnectRequest;
 use harness::op::flags::PERSISTENT;
 use harness::{Connection, Ensemble, EnsembleOptions, Op, ServerKind};
 
@@ -45,7 +44,7 @@ fn unauthenticated_client_is_disconnected_after_any_request() {
 
     // The `ip` scheme does not satisfy the requirement.
     let mut connection = ensemble.open(1);
-    assert_eq!(connection.call(&Op::auth("ip", b"")).err, 0);
+    connection.succeed(&Op::auth("ip", b""));
     // Unlike an accepted ping, a rejected one keeps its xid.
     connection.send_as(7, &Op::ping()).unwrap();
     let reply = connection.expect_reply();
@@ -53,7 +52,7 @@ fn unauthenticated_client_is_disconnected_after_any_request() {
     connection.expect_disconnect();
 
     let mut connection = ensemble.open(1);
-    assert_eq!(connection.call(&Op::auth("digest", b"anna:secret")).err, 0);
+    connection.succeed(&Op::auth("digest", b"anna:secret"));
     let set_watches = Op::set_watches(0, [&[], &[], &[]]).opcode;
     for op in requests().into_iter().filter(|op| op.opcode != set_watches) {
         assert_eq!(connection.call(&op).err, 0, "operation {}", op.opcode);
@@ -73,7 +72,7 @@ fn session_survives_a_rejected_connection_without_authentication() {
 
     let mut connection = ensemble.reattach(2, &response, 0);
     authenticate(&mut connection, "bob", "bobsecret");
-    assert_eq!(connection.call(&Op::ping()).err, 0);
+    connection.succeed(&Op::ping());
     connection.create("/a");
 
     // Each new connection must authenticate again.
@@ -98,13 +97,13 @@ fn missed_events_are_sent_only_after_authentication() {
     let (mut watcher, response) = Connection::open(ensemble.address(1), 10_000);
     authenticate(&mut watcher, "bob", "bobsecret");
     let seen = watcher.call(&Op::create("/a", b"", PERSISTENT)).zxid;
-    assert_eq!(watcher.call(&Op::get_data("/a", true)).err, 0);
+    watcher.succeed(&Op::get_data("/a", true));
     watcher.create("/mark");
     drop(watcher);
 
     let mut writer = ensemble.open(2);
     authenticate(&mut writer, "eve", "evesecret");
-    assert_eq!(writer.call(&Op::set_data("/a", b"1", -1)).err, 0);
+    writer.succeed(&Op::set_data("/a", b"1", -1));
 
     let mut reconnected = ensemble.reattach(2, &response, seen);
     let result = reconnected.receive_within(std::time::Duration::from_millis(600));

@@ -98,7 +98,7 @@ fn replayed_response_and_second_exchange_are_rejected() {
     let ensemble = Ensemble::start(&options);
     let mut bob = ensemble.open(1);
     let token_of_bob = Response::new("bob", "bobsecret", &challenge(&mut bob)).token();
-    assert_eq!(bob.call(&Op::sasl(token_of_bob.as_bytes())).err, 0);
+    bob.succeed(&Op::sasl(token_of_bob.as_bytes()));
 
     let mut replayed = ensemble.open(1);
     challenge(&mut replayed);

@@ -6,8 +6,6 @@
 use std::time::Duration;
 
 use harness::codes::CREATED;
-use harness::connection::ConnectRequest;
-use harness::op::flags::PERSISTENT;
 use harness::watches::Watch;
 use harness::{Connection, Ensemble, Op, is_apache};
 
@@ -59,7 +57,7 @@ fn missed_events_wait_for_the_first_request_that_is_no_login() {
     let mut writer = ensemble.open(1);
     writer.create("/open");
     for [path, scheme, id] in [ANNA, BOB, BEN].map(|login| login.znode) {
-        assert_eq!(writer.call(&Op::create_with_acl(path, READ, scheme, id)).err, 0);
+        writer.succeed(&Op::create_with_acl(path, READ, scheme, id));
     }
 
     std::thread::scope(|scope| {

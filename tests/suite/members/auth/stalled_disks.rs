@@ -35,7 +35,7 @@ fn reconnected_client_logs_in_while_the_disk_stalls() {
 
     authenticate(&mut client, "bob", "bobsecret");
     // Kerberos tokens can be this large.
-    assert_eq!(client.call(&Op::auth("digest", b"anna:secret").padded(20_000)).err, 0);
+    client.succeed(&Op::auth("digest", b"anna:secret").padded(20_000));
 
     ensemble.set_disk_fault(1, None);
     assert_eq!(client.call(&Op::who_am_i()).identities(), ["digest:anna", "ip:127.0.0.1", "sasl:bob"]);
@@ -79,7 +79,7 @@ fn sasl_exchange_is_finished_although_another_attach_overtakes_the_connection() 
     ensemble.set_disk_fault(1, None);
     ensemble.open(1);
 
-    assert_eq!(client.call(&Op::sasl(response.token().as_bytes())).err, 0);
+    client.succeed(&Op::sasl(response.token().as_bytes()));
     client.expect_disconnect();
 }
 

@@ -67,10 +67,10 @@ fn certificate_identity_applies_on_every_member() {
     let (mut first, response) = Connection::open(tunnels[0].address(), TIMEOUT_MS);
     let identities = first.call(&Op::who_am_i()).identities();
     assert_eq!(identities, ["ip:127.0.0.1".to_owned(), format!("x509:{alices_name}")]);
-    assert_eq!(first.call(&Op::create_with_acl("/mine", ALL, "auth", "")).err, 0);
+    first.succeed(&Op::create_with_acl("/mine", ALL, "auth", ""));
     assert_eq!(first.call(&Op::get_acl("/mine")).acl(), [format!("31 x509:{alices_name}")]);
-    assert_eq!(first.call(&Op::create_with_acl("/admins", ALL, "x509", admins_name)).err, 0);
-    assert_eq!(first.call(&Op::create_with_acl("/bobs", ALL, "x509", "CN=bob")).err, 0);
+    first.succeed(&Op::create_with_acl("/admins", ALL, "x509", admins_name));
+    first.succeed(&Op::create_with_acl("/bobs", ALL, "x509", "CN=bob"));
     assert_eq!(first.call(&Op::create_with_acl("/no", ALL, "x509", "bob")).err, INVALID_ACL);
 
     let admin_tunnel = tunnel_to(&ensemble, 2, &certificates, Some(&admin));
@@ -102,7 +102,7 @@ fn certificate_identity_applies_on_every_member() {
     let (mut moved, again) =
         Connection::connect(tunnels[1].address(), &ConnectRequest::resume(&response, seen));
     assert_eq!(again.session, response.session);
-    assert_eq!(moved.call(&Op::set_data("/mine", b"moved", -1)).err, 0);
+    moved.succeed(&Op::set_data("/mine", b"moved", -1));
 
     // Without the certificate the same session has no such rights.
     let mut plain = ensemble.reattach(3, &response, seen);
@@ -143,7 +143,7 @@ fn client_auth_setting_decides_about_missing_and_untrusted_certificates() {
         }
 
         // Plain connections to the same port need no certificate.
-        assert_eq!(ensemble.open(1).call(&Op::ping()).err, 0);
+        ensemble.open(1).succeed(&Op::ping());
     }
 }
 
@@ -187,7 +187,7 @@ fn secure_port_accepts_only_tls() {
     let tunnel = Relay::tunnel(secure, certificates.client_config(Some(&alice)));
     let mut connection = open_at(tunnel.address());
     // `enforce.auth.schemes` enables the scheme without its provider class.
-    assert_eq!(connection.call(&Op::create_with_acl("/mine", ALL, "auth", "")).err, 0);
+    connection.succeed(&Op::create_with_acl("/mine", ALL, "auth", ""));
     // Four-letter words are answered over TLS too.
     assert_eq!(harness::ensemble::four_letter(tunnel.address(), "ruok").unwrap(), "imok");
     let conf = harness::ensemble::four_letter(tunnel.address(), "conf").unwrap();
@@ -236,7 +236,7 @@ fn keeper_port_accepts_what_the_client_ports_accept_at_its_address() {
         let tunnel = Relay::tunnel(keeper, certificates.client_config(Some(&alice)));
         let mut secure = open_at(tunnel.address());
         assert_eq!(secure.call(&Op::who_am_i()).identities(), ["ip:127.0.0.1", "x509:CN=alice"]);
-        assert_eq!(secure.call(&Op::get_data("/keeper/feature_flags", false)).err, 0);
+        secure.succeed(&Op::get_data("/keeper/feature_flags", false));
         let plain = Connection::dial(keeper).unwrap().handshake(&ConnectRequest::new(TIMEOUT_MS));
         assert_eq!(plain.is_ok(), accepts_plain, "plain port on {plain_host}");
     }
@@ -250,7 +250,7 @@ fn large_replies_and_single_events_arrive_over_tls() {
     let tunnel = tunnel_to(&ensemble, 1, &certificates, Some(&alice));
     let mut reader = open_at(tunnel.address());
     let data: Vec<u8> = (0..900_000_u32).map(|byte| (byte % 251) as u8).collect();
-    assert_eq!(reader.call(&Op::create("/large", &data, PERSISTENT)).err, 0);
+    reader.succeed(&Op::create("/large", &data, PERSISTENT));
 
     for _ in 0..60 {
         reader.send(&Op::get_data("/large", false)).unwrap();
@@ -264,8 +264,8 @@ fn large_replies_and_single_events_arrive_over_tls() {
     // Events must be flushed at once, because no further data follows that would push them out.
     let mut writer = ensemble.open(1);
     for round in 0..20 {
-        assert_eq!(reader.call(&Op::get_data("/large", true)).err, 0);
-        assert_eq!(writer.call(&Op::set_data("/large", round.to_string().as_bytes(), -1)).err, 0);
+        reader.succeed(&Op::get_data("/large", true));
+        writer.succeed(&Op::set_data("/large", round.to_string().as_bytes(), -1));
         assert_eq!(reader.expect_event(), (DATA_CHANGED, "/large".to_owned()));
     }
     reader.disconnect();
@@ -385,8 +385,8 @@ fn incomplete_handshake_does_not_block_other_clients() {
             .map(|_| incomplete)
     });
 
-    assert_eq!(ensemble.open(1).call(&Op::ping()).err, 0);
-    assert_eq!(healthy.call(&Op::ping()).err, 0);
+    ensemble.open(1).succeed(&Op::ping());
+    healthy.succeed(&Op::ping());
 
     drop(incomplete);
     wait::until("another handshake was accepted", || {
@@ -400,7 +400,7 @@ fn incomplete_handshake_does_not_block_other_clients() {
         hostile.write(garbage).unwrap();
         drop(hostile);
     }
-    assert_eq!(healthy.call(&Op::ping()).err, 0);
+    healthy.succeed(&Op::ping());
 }
 
 #[test]

@@ -28,7 +28,7 @@ fn pipelined_replies_and_events_of_all_sizes_have_records_of_their_own() {
 
     for bytes in VALUE_BYTES {
         let value = vec![7; bytes];
-        assert_eq!(client.call(&Op::create("/value", &value, PERSISTENT)).err, 0);
+        client.succeed(&Op::create("/value", &value, PERSISTENT));
 
         let mut requests = vec![Op::get_data("/value", true); 3];
         requests.extend(vec![Op::exists("/", false); SMALL_READS]);

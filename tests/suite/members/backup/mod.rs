@@ -17,7 +17,7 @@ use harness::connection::ConnectRequest;
 use harness::op::flags::{EPHEMERAL, PERSISTENT};
 use harness::relay::Relay;
 use harness::{
-    Connection, Ensemble, EnsembleOptions, Op, ServerKind, corral_binary, output_text, run_corral, wait,
+    Connection, Ensemble, EnsembleOptions, Op, assert_output, corral_binary, output_text, run_corral, wait,
 };
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -67,7 +67,7 @@ impl AdminEnsemble {
             .ids()
             .map(|id| {
                 let restored = self.restore(id, file, flags);
-                assert!(restored.status.success(), "{}", output_text(&restored));
+                assert_output(&restored, 0, &[]);
                 value_after(&restored, "restored    digest")
             })
             .collect();
@@ -102,7 +102,7 @@ fn restored_ensemble_has_all_writes_acknowledged_before_the_backup() {
     create(&mut client, "/goes", EPHEMERAL);
 
     let taken = old.backup(2, &file, &[]);
-    assert!(taken.status.success(), "{}", output_text(&taken));
+    assert_output(&taken, 0, &[]);
 
     // This write is not in the backup.
     create(&mut client, "/later", PERSISTENT);
@@ -111,7 +111,7 @@ fn restored_ensemble_has_all_writes_acknowledged_before_the_backup() {
     assert!(output_text(&repeated).contains("already exists"), "{}", output_text(&repeated));
 
     let check = run_corral(&["restore", "--check", file.to_str().unwrap()]);
-    assert!(check.status.success(), "{}", output_text(&check));
+    assert_output(&check, 0, &[]);
     assert_eq!(value_after(&check, "digest"), value_after(&taken, "digest"));
 
     old.ensemble.stop_all();
@@ -160,7 +160,7 @@ fn restored_ensemble_has_all_writes_acknowledged_before_the_backup() {
     assert_eq!(refused.timeout_ms, 0, "{refused:?}");
 
     let comparison = run_corral(&["digest", "--server", &new.admin[0]]);
-    assert!(comparison.status.success(), "{}", output_text(&comparison));
+    assert_output(&comparison, 0, &[]);
     drop(new);
 
     // Members of the old ensemble may still run. A standalone server must not publish their
@@ -186,7 +186,7 @@ fn damaged_backup_is_rejected_and_the_data_is_unchanged() {
     }
 
     let taken = cluster.backup(1, &file, &[]);
-    assert!(taken.status.success(), "{}", output_text(&taken));
+    assert_output(&taken, 0, &[]);
 
     let while_running = cluster.restore(1, &file, &["--replace"]);
     assert!(output_text(&while_running).contains("is running: "), "{}", output_text(&while_running));
@@ -213,8 +213,7 @@ fn damaged_backup_is_rejected_and_the_data_is_unchanged() {
     ] {
         fs::write(&damaged, bytes).unwrap();
         let refused = cluster.restore(1, &damaged, &["--replace"]);
-        assert_eq!(refused.status.code(), Some(1), "{}", output_text(&refused));
-        assert!(output_text(&refused).contains(expected), "{expected}: {}", output_text(&refused));
+        assert_output(&refused, 1, &[expected]);
     }
 
     let without_replace = cluster.restore(1, &file, &[]);
@@ -228,7 +227,7 @@ fn damaged_backup_is_rejected_and_the_data_is_unchanged() {
 fn backup_format_1_is_restored() {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("data/fixtures/backup-format-1");
     let checked = run_corral(&["restore", "--check", file.to_str().unwrap()]);
-    assert!(checked.status.success(), "{}", output_text(&checked));
+    assert_output(&checked, 0, &[]);
     assert_eq!(value_after(&checked, "digest"), "59da99eb161de997, verified");
     assert!(!output_text(&checked).contains("STALE"), "{}", output_text(&checked));
 
@@ -285,7 +284,7 @@ fn member_without_a_leader_gives_only_backups_marked_as_stale() {
     });
 
     let taken = cluster.backup(3, &stale, &["--stale"]);
-    assert!(taken.status.success(), "{}", output_text(&taken));
+    assert_output(&taken, 0, &[]);
     assert!(value_after(&taken, "STALE").contains("may be missing"), "{}", output_text(&taken));
     let checked = run_corral(&["restore", "--check", stale.to_str().unwrap()]);
     assert_eq!(output_text(&checked), output_text(&taken));
@@ -356,8 +355,7 @@ fn backup_without_the_token_needs_the_login_of_an_administrator() {
         (&["--auth", "unknown:eve"], "401"),
     ] {
         let refused = cluster.backup(1, &file, flags);
-        assert_eq!(refused.status.code(), Some(1));
-        assert!(output_text(&refused).contains(expected), "{expected}: {}", output_text(&refused));
+        assert_output(&refused, 1, &[expected]);
         assert!(!file.exists());
     }
 
@@ -367,7 +365,7 @@ fn backup_without_the_token_needs_the_login_of_an_administrator() {
         .and_then(|()| fs::set_permissions(&staging, fs::Permissions::from_mode(0o644)))
         .unwrap();
     let taken = cluster.backup(1, &file, &["--auth", SUPER]);
-    assert!(taken.status.success(), "{}", output_text(&taken));
+    assert_output(&taken, 0, &[]);
     assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
 
     let too_soon = cluster.backup(1, &scratch.path().join("another"), &["--auth", SUPER]);
@@ -416,7 +414,7 @@ fn schedule_deletes_no_backup_of_another_ensemble() {
     // File names have a resolution of one second, so each backup is renamed to an earlier day.
     let save = |member: &AdminEnsemble, day: u32| {
         let saved = member.backup(1, &directory, &["--keep", "2"]);
-        assert!(saved.status.success(), "{}", output_text(&saved));
+        assert_output(&saved, 0, &[]);
         let name = format!("corral-2001-01-0{day}T00.00.00Z.backup");
         fs::rename(value_after(&saved, "saved"), directory.join(name)).unwrap();
         saved

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use harness::connection::ConnectRequest;
 use harness::op::flags::PERSISTENT;
 use harness::watches::Watch;
-use harness::{Connection, Ensemble, EnsembleOptions, Op, ServerKind, wait};
+use harness::{Connection, Ensemble, EnsembleOptions, Op, wait};
 
 use super::{Client, churn, create, start, watch_list};
 
@@ -37,7 +37,7 @@ fn watchers_see_only_true_deletions_and_idle_ones_stay_within_the_history() {
     let [mut idle, mut unconcerned, mut concerned] =
         watches.map(|watch| Client::watching(&ensemble, TIMEOUT_MS, &watch));
 
-    assert_eq!(ensemble.open(1).call(&Op::delete("/gone")).err, 0);
+    ensemble.open(1).succeed(&Op::delete("/gone"));
     for _ in 0..11 {
         churn(&ensemble, "/busy", 100);
 

@@ -11,7 +11,7 @@ use harness::op::flags::{EPHEMERAL, PERSISTENT};
 use harness::persistent_watchers::PersistentWatchers;
 use harness::tree::pipeline;
 use harness::watches::Watch;
-use harness::{Connection, Ensemble, EnsembleOptions, Op, Packet, ServerKind, wait};
+use harness::{Connection, Ensemble, EnsembleOptions, Op, Packet, wait};
 
 use super::{Client, churn, create, start, watch_list};
 use crate::ALL_PERMISSIONS;
@@ -136,9 +136,9 @@ fn late_event_follows_the_acl_and_the_identities_of_its_own_moment() {
     churn(&ensemble, "/busy", 30);
 
     owner.call(&Op::create("/busy/open", b"", PERSISTENT));
-    assert_eq!(owner.call(&Op::set_acl("/busy/open", ALL_PERMISSIONS, "auth", "")).err, 0);
-    assert_eq!(owner.call(&Op::set_data("/busy/open", b"", -1)).err, 0);
-    assert_eq!(owner.call(&Op::set_acl("/busy/open", ALL_PERMISSIONS, "world", "anyone")).err, 0);
+    owner.succeed(&Op::set_acl("/busy/open", ALL_PERMISSIONS, "auth", ""));
+    owner.succeed(&Op::set_data("/busy/open", b"", -1));
+    owner.succeed(&Op::set_acl("/busy/open", ALL_PERMISSIONS, "world", "anyone"));
     churn(&ensemble, "/busy", 30);
 
     // The login comes too late for the change of the data, so only the creation is reported.
@@ -156,7 +156,7 @@ fn login_and_write_take_effect_behind_unread_events() {
     let mut owner = ensemble.open(1);
     let login = Op::auth("digest", b"alice:secret");
     owner.call(&login);
-    assert_eq!(owner.call(&Op::set_acl("/busy", ALL_PERMISSIONS, "auth", "")).err, 0);
+    owner.succeed(&Op::set_acl("/busy", ALL_PERMISSIONS, "auth", ""));
     create(&ensemble, &["/open"]);
     client.call(&Watch::Recursive.set_request("/open"));
     churn(&ensemble, "/open", 50);

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use harness::{Ensemble, EnsembleOptions, Op, output_text, run_corral, wait};
+use harness::{Ensemble, EnsembleOptions, Op, assert_output, run_corral, wait};
 
 use super::{copy, create, take_snapshot, tree};
 
@@ -30,7 +30,7 @@ fn start() -> Ensemble {
 fn change_members(ensemble: &Ensemble, arguments: &[&str]) {
     let output =
         run_corral(&[&["member"], arguments, &["--server", &ensemble.address(1).to_string()]].concat());
-    assert!(output.status.success(), "{}", output_text(&output));
+    assert_output(&output, 0, &[]);
 }
 
 /// The server lines that the ensemble publishes to its clients.

@@ -9,7 +9,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use harness::{Ensemble, EnsembleOptions, wait};
 
-use super::{check_znodes, create_znodes, log_dir, start_error, start_with_znodes};
+use super::{check_znodes, create_znodes, log_dir, start_with_znodes};
 use crate::copies::copy;
 
 const ZNODES: usize = 20;
@@ -124,9 +124,9 @@ fn server_without_its_state_and_its_first_segment_is_not_told_to_begin_empty() {
     fs::remove_file(files_in(&log_dir(&server, 1)).iter().filter(|file| is_segment(file)).min().unwrap())
         .unwrap();
 
-    let refusal = start_error(&mut server, 1);
-    assert!(refusal.contains("data/state is missing") && refusal.contains("restore a backup"), "{refusal}");
-    assert!(!refusal.contains("away"), "{refusal}");
+    server.assert_start_fails(1, &["data/state is missing", "restore a backup"]);
+    let log = server.log(1);
+    assert!(!log.lines().last().unwrap().contains("away"), "{log}");
 }
 
 #[test]

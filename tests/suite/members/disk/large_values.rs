@@ -5,7 +5,7 @@ use std::fs;
 use harness::op::flags::PERSISTENT;
 use harness::{Connection, Ensemble, EnsembleOptions, Op, wait};
 
-use super::{TIMEOUT_MS, check_recovery, flip_bit, start_error, start_with_znodes};
+use super::{TIMEOUT_MS, check_recovery, flip_bit, start_with_znodes};
 
 const VALUE_BYTES: usize = 100_000;
 
@@ -27,7 +27,7 @@ fn start() -> (Ensemble, Connection) {
 /// Creates a znode with a random name, and thus at a random position in the key order.
 fn create(client: &mut Connection, number: usize) -> String {
     let path = format!("/{}", fastrand::Rng::with_seed(number as u64).u64(..));
-    assert_eq!(client.call(&Op::create(&path, &large_value(number, VALUE_BYTES), PERSISTENT)).err, 0);
+    client.succeed(&Op::create(&path, &large_value(number, VALUE_BYTES), PERSISTENT));
     path
 }
 
@@ -63,7 +63,7 @@ fn space_of_overwritten_values_returns_and_the_others_survive() {
             paths.push((create(&mut client, number), number));
         } else {
             let (path, last) = &mut paths[number % 20];
-            assert_eq!(client.call(&Op::set_data(path, &large_value(number, VALUE_BYTES), -1)).err, 0);
+            client.succeed(&Op::set_data(path, &large_value(number, VALUE_BYTES), -1));
             *last = number;
         }
     }
@@ -85,7 +85,7 @@ fn space_of_deleted_values_returns_without_further_writes() {
     let (ensemble, mut client) = start();
     let paths: Vec<_> = (0..500).map(|number| create(&mut client, number)).collect();
     for (_, path) in paths.iter().enumerate().filter(|(number, _)| number % 50 != 0) {
-        assert_eq!(client.call(&Op::delete(path)).err, 0);
+        client.succeed(&Op::delete(path));
     }
     wait::until("the state had shrunk", || (state_bytes(&ensemble) < 250 * VALUE_BYTES).then_some(()));
 }
@@ -105,7 +105,6 @@ fn damaged_large_value_prevents_the_start_until_recovery() {
         &large_value(7, VALUE_BYTES)[500..564],
     );
 
-    let last = start_error(&mut ensemble, damaged);
-    assert!(last.contains("the state") && last.contains("run `corral recover`"), "{last}");
+    ensemble.assert_start_fails(damaged, &["the state", "run `corral recover`"]);
     check_recovery(&mut ensemble, damaged, 0..5);
 }

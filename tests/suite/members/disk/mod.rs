@@ -12,7 +12,8 @@ use std::process::Output;
 use harness::disk_faults::DiskFault;
 use harness::op::flags::PERSISTENT;
 use harness::{
-    Connection, Ensemble, EnsembleOptions, Op, ServerKind, corral_command, output_text, run_corral, wait,
+    Connection, Ensemble, EnsembleOptions, Op, ServerKind, assert_output, corral_command, output_text,
+    run_corral, wait,
 };
 
 mod data_formats;
@@ -68,21 +69,12 @@ fn check_znodes(ensemble: &Ensemble, member: usize, numbers: std::ops::Range<usi
 /// apply the expiry.
 #[track_caller]
 fn close_session(mut client: Connection) {
-    assert_eq!(client.call(&Op::close_session()).err, 0);
+    client.succeed(&Op::close_session());
 }
 
 fn recover(ensemble: &Ensemble, member: usize, flags: &[&str]) -> Output {
     let zoo_cfg = ensemble.directory(member).join("zoo.cfg");
     run_corral(&[&["recover", zoo_cfg.to_str().unwrap()], flags].concat())
-}
-
-/// Starts a member that must exit with an error. Returns its last log line.
-#[track_caller]
-fn start_error(ensemble: &mut Ensemble, member: usize) -> String {
-    ensemble.start_member(member);
-    let status = ensemble.wait_for_exit(member);
-    assert_eq!(status.code(), Some(1), "the member did not exit with an error");
-    ensemble.log(member).lines().last().unwrap_or_default().to_owned()
 }
 
 fn log_dir(ensemble: &Ensemble, member: usize) -> PathBuf {
@@ -105,7 +97,7 @@ fn stop_and_compare(ensemble: &mut Ensemble) {
     // Entries without a zxid change the digest too. This command compares at one log position.
     let directories = ensemble.ids().map(|id| ensemble.data_dir(id));
     let output = corral_command(&["digest"]).args(directories).output().unwrap();
-    assert!(output.status.success(), "{}", output_text(&output));
+    assert_output(&output, 0, &[]);
 }
 
 /// Flips one bit of `needle` in a file below `dir` whose name has this ending.
@@ -138,7 +130,7 @@ fn flip_bit(dir: &Path, ending: &str, needle: &[u8]) {
 #[track_caller]
 fn check_recovery(ensemble: &mut Ensemble, member: usize, numbers: std::ops::Range<usize>) {
     let recovered = recover(ensemble, member, &[]);
-    assert!(recovered.status.success(), "{}", output_text(&recovered));
+    assert_output(&recovered, 0, &[]);
     let text = output_text(&recovered);
     assert!(text.contains("found: ") && text.contains("moved aside: "), "{text}");
 
@@ -179,17 +171,14 @@ fn damaged_log_record_prevents_the_start_until_recovery() {
     check_znodes(&ensemble, damaged, 0..40);
 
     let running = recover(&ensemble, damaged, &["--even-if-well"]);
-    assert_eq!(running.status.code(), Some(1));
-    assert!(output_text(&running).contains("is running: "), "{}", output_text(&running));
+    assert_output(&running, 1, &["is running: "]);
 
     ensemble.kill(damaged);
     let undamaged = recover(&ensemble, damaged, &[]);
-    assert_eq!(undamaged.status.code(), Some(1));
-    assert!(output_text(&undamaged).contains("nothing is wrong"), "{}", output_text(&undamaged));
+    assert_output(&undamaged, 1, &["nothing is wrong"]);
 
     flip_bit(&log_dir(&ensemble, damaged), "", &znode_data(20)[..64]);
-    let last = start_error(&mut ensemble, damaged);
-    assert!(last.contains("is damaged") && last.contains("run `corral recover`"), "{last}");
+    ensemble.assert_start_fails(damaged, &["is damaged", "run `corral recover`"]);
     check_recovery(&mut ensemble, damaged, 0..40);
 }
 
@@ -203,8 +192,7 @@ fn damaged_state_prevents_the_start_until_recovery() {
     ensemble.stop(damaged);
     flip_bit(&ensemble.directory(damaged).join("data/state"), ".sst", &znode_data(20)[..64]);
 
-    let last = start_error(&mut ensemble, damaged);
-    assert!(last.contains("the state") && last.contains("run `corral recover`"), "{last}");
+    ensemble.assert_start_fails(damaged, &["the state", "run `corral recover`"]);
     check_recovery(&mut ensemble, damaged, 0..40);
 }
 
@@ -395,7 +383,7 @@ fn last_survivor_continues_as_a_new_ensemble() {
     );
 
     let forced = recover(&ensemble, 3, &["--force-new-ensemble", "--accept-data-loss"]);
-    assert!(forced.status.success(), "{}", output_text(&forced));
+    assert_output(&forced, 0, &[]);
 
     ensemble.start_member(3);
     wait::until("the last member served alone", || {

@@ -65,9 +65,9 @@ fn session_is_labelled_only_with_a_path_that_the_caller_may_read() {
     };
 
     let mut client = ensemble.open(1);
-    assert_eq!(client.call(&Op::create("/hidden/broker", b"", EPHEMERAL)).err, 0);
+    client.succeed(&Op::create("/hidden/broker", b"", EPHEMERAL));
     assert_eq!(labels(), json!([null]));
-    assert_eq!(client.call(&Op::create("/visible", b"", EPHEMERAL)).err, 0);
+    client.succeed(&Op::create("/visible", b"", EPHEMERAL));
     assert_eq!(labels(), json!(["/visible"]));
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
 use harness::codes::{INVALID_ACL, NO_NODE, NO_WATCHER, SYSTEM_ERROR};
-use harness::connection::{ConnectRequest, Reply, create_with_acl_entries};
+use harness::connection::{ConnectRequest, create_with_acl_entries};
 use harness::op::flags::{PERSISTENT, SEQUENTIAL};
 use harness::watches::{ANY_WATCHER_TYPE, Watch};
 use harness::{Connection, EnsembleOptions, Op, Packet, is_apache, wait};
@@ -31,7 +31,7 @@ fn multi_read_with_a_huge_reply_ends_the_connection() {
     // ZooKeeper runs out of memory.
     let mut target = Target::corral();
     let mut attacker = target.open_session();
-    assert_eq!(attacker.call(&Op::create("/l", &vec![7; 1_000_000], PERSISTENT)).err, 0);
+    attacker.succeed(&Op::create("/l", &vec![7; 1_000_000], PERSISTENT));
     attacker.create("/p");
     let children: Vec<Op> =
         (0..1_000).map(|n| Op::create(&format!("/p/{n:0100}"), b"", PERSISTENT)).collect();
@@ -91,7 +91,7 @@ fn changes_below_a_large_znode_use_bounded_memory() {
     let mut target = Target::standalone();
     // Each created or deleted child rewrites the parent in the state on disk: one gigabyte in all.
     let mut attacker = target.open_session();
-    assert_eq!(attacker.call(&Op::create("/l", &vec![7; 1_000_000], PERSISTENT)).err, 0);
+    attacker.succeed(&Op::create("/l", &vec![7; 1_000_000], PERSISTENT));
 
     for n in 0..500 {
         attacker.send(&Op::create(&format!("/l/{n}"), b"", PERSISTENT)).unwrap();
@@ -153,7 +153,7 @@ fn credentials_of_a_connection_are_limited() {
     (0..harness::size(3, 100)).for_each(|n| assert_eq!(attacker.call(&Op::auth("digest", &long(n))).err, 0));
     assert_eq!(digests(&mut attacker), 0, "credentials of 900 kB must give no identity");
     for n in 0..harness::size(2 * proto::limits::IDENTITIES_MAX, 10_000) {
-        assert_eq!(attacker.call(&Op::auth("digest", format!("user{n}:password").as_bytes())).err, 0);
+        attacker.succeed(&Op::auth("digest", format!("user{n}:password").as_bytes()));
     }
     assert_eq!(digests(&mut attacker), proto::limits::IDENTITIES_MAX);
 
@@ -166,7 +166,7 @@ fn acl_that_expands_to_millions_of_entries_is_rejected() {
     let mut target = Target::corral();
     let mut attacker = target.open_session();
     for n in 0..100 {
-        assert_eq!(attacker.call(&Op::auth("digest", format!("user{n}:password").as_bytes())).err, 0);
+        attacker.succeed(&Op::auth("digest", format!("user{n}:password").as_bytes()));
     }
 
     // Each `auth` entry stands for all identities of the client: four million entries.
@@ -193,7 +193,7 @@ fn multi_with_many_expanding_acls_is_rejected() {
     let mut target = Target::corral();
     let mut attacker = target.open_session();
     for n in 0..100 {
-        assert_eq!(attacker.call(&Op::auth("digest", format!("user{n}:password").as_bytes())).err, 0);
+        attacker.succeed(&Op::auth("digest", format!("user{n}:password").as_bytes()));
     }
 
     // Each ACL expands to 3,200 entries and differs from all others: six million entries in all.
@@ -254,7 +254,7 @@ fn repeated_quota_setup_is_throttled() {
     }
 
     for path in ["/zookeeper/quota/a", "/zookeeper/quota/a/zookeeper_limits"] {
-        assert_eq!(attacker.call(&Op::create(path, b"count=-1,bytes=-1", PERSISTENT)).err, 0);
+        attacker.succeed(&Op::create(path, b"count=-1,bytes=-1", PERSISTENT));
     }
 
     // Each new `zookeeper_stats` znode makes the member count all znodes below `/a`.

@@ -17,7 +17,7 @@ use super::target::{Target, encode_connect_request, framed, read_to_end};
 fn unread_replies_use_bounded_memory() {
     let mut target = Target::standalone();
     let mut attacker = target.open_session();
-    assert_eq!(attacker.call(&Op::create("/large", &vec![7; 500_000], PERSISTENT)).err, 0);
+    attacker.succeed(&Op::create("/large", &vec![7; 500_000], PERSISTENT));
 
     // Request ten gigabytes of replies. The member must stop reading requests long before it has
     // created them all.
@@ -181,12 +181,12 @@ fn huge_watch_lists_are_accepted_and_freed() {
         (0..harness::size(20_000, 100_000)).map(|number| format!("/absent/{number}")).collect();
     for batch in paths.chunks(10_000) {
         let batch: Vec<&str> = batch.iter().map(String::as_str).collect();
-        assert_eq!(attacker.call(&Op::set_watches2(0, [&[], &batch, &[], &batch, &batch])).err, 0);
+        attacker.succeed(&Op::set_watches2(0, [&[], &batch, &[], &batch, &batch]));
     }
     target.check("very many watches");
 
     attacker.create("/absent");
-    assert_eq!(attacker.call(&Op::ping()).err, 0);
+    attacker.succeed(&Op::ping());
     attacker.send(&Op::create("/absent/77", b"", PERSISTENT)).unwrap();
     let mut events = Vec::new();
     while let Packet::Event { kind, path, .. } = attacker.receive().unwrap() {
@@ -220,7 +220,7 @@ fn repeated_watch_is_stored_once() {
 
     let same = vec!["/same"; 30_000];
     for _ in 0..4 {
-        assert_eq!(attacker.call(&Op::set_watches2(0, [&[], &same, &[], &same, &same])).err, 0);
+        attacker.succeed(&Op::set_watches2(0, [&[], &same, &[], &same, &same]));
     }
 
     attacker.send(&Op::create("/same", b"", PERSISTENT)).unwrap();
@@ -244,7 +244,7 @@ fn abandoned_sessions_can_be_resumed() {
     // The sessions are alive and can be resumed.
     for response in abandoned.iter().step_by(100) {
         let (mut resumed, _) = Connection::connect(target.address(), &ConnectRequest::resume(response, 0));
-        assert_eq!(resumed.call(&Op::close_session()).err, 0);
+        resumed.succeed(&Op::close_session());
     }
     target.check("resumed sessions");
 }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use harness::codes::NO_NODE;
-use harness::connection::{ConnectRequest, encode_request};
+use harness::connection::encode_request;
 use harness::op::flags::{EPHEMERAL, PERSISTENT};
 use harness::tree::pipeline;
 use harness::watches::Watch;
@@ -154,7 +154,7 @@ fn endless_list_of_the_same_watches_takes_no_endless_memory() {
     client.succeed_all(vec![list; 400]);
 
     // The member has not kept the list, so it cannot tell which events a login would reveal.
-    assert_eq!(client.call(&Op::auth("digest", b"late:secret")).err, 0);
+    client.succeed(&Op::auth("digest", b"late:secret"));
     client.expect_disconnect();
 }
 

@@ -313,7 +313,7 @@ fn log_names_the_data_directory_and_the_timeout_of_an_expired_session() {
 #[test]
 fn latency_of_reads_includes_their_own_work() {
     let ensemble = Ensemble::start(&EnsembleOptions::members(1).with_admin());
-    assert_eq!(ensemble.open(1).call(&Op::get_children("/", false)).err, 0);
+    ensemble.open(1).succeed(&Op::get_children("/", false));
 
     wait::until("the read had taken some time", || {
         let metrics = ensemble.page(1, "/metrics");

@@ -3,7 +3,7 @@
 //! `make simulate SIMULATION=operator` makes the same mistakes in random orders.
 
 use harness::load_check::check_load;
-use harness::{Ensemble, EnsembleOptions, Load, output_text, run_corral};
+use harness::{Ensemble, EnsembleOptions, Load, assert_output, run_corral};
 
 use super::server_lines::{read_config, start_some, wait_for_members};
 use super::{create, exists, force_new_ensemble, wait_for_status};
@@ -143,7 +143,7 @@ fn line_that_a_reconfig_has_made_ineffective_is_reported_and_added_by_command() 
         let line = ensemble.server_line(id, "participant");
         let (line, _client_address) = line.split_once(';').unwrap();
         let output = run_corral(&["member", "add", line, "--server", &ensemble.address(1).to_string()]);
-        assert!(output.status.success(), "{}", output_text(&output));
+        assert_output(&output, 0, &[]);
     };
     add(&ensemble, 3);
 

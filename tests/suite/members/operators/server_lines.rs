@@ -11,7 +11,7 @@ use harness::connection::ConnectRequest;
 use harness::load_check::check_load;
 use harness::op::flags::EPHEMERAL;
 use harness::{
-    Connection, Ensemble, EnsembleOptions, Load, Op, accepts_sessions, output_text, run_corral, wait,
+    Connection, Ensemble, EnsembleOptions, Load, Op, accepts_sessions, assert_output, run_corral, wait,
 };
 
 use super::{TIMEOUT_MS, create, exists, force_new_ensemble};
@@ -204,7 +204,7 @@ fn dead_host_is_replaced_under_its_id_by_a_reload() {
         if has_reconfig {
             let line = ensemble.server_line(3, "participant");
             let output = run_corral(&["member", "add", &line, "--server", &ensemble.address(1).to_string()]);
-            assert!(output.status.success(), "{}", output_text(&output));
+            assert_output(&output, 0, &[]);
         }
 
         ensemble.kill(3);
@@ -272,7 +272,7 @@ fn single_server_becomes_three_members_and_keeps_its_sessions() {
         ensemble.kill(1);
         ensemble.wait_until_serving();
         let mut client = ensemble.reattach(2, &session, zxid);
-        assert_eq!(client.call(&Op::delete("/lock")).err, 0);
+        client.succeed(&Op::delete("/lock"));
     }
 }
 
@@ -351,7 +351,7 @@ fn observer_needs_a_line_in_its_own_file_only() {
 
     ensemble.kill(ensemble.wait_for_leader());
     ensemble.wait_until_serving();
-    assert_eq!(ensemble.open(4).call(&Op::delete("/old")).err, 0);
+    ensemble.open(4).succeed(&Op::delete("/old"));
 
     // The leader forgets it while it is down, and adds it again when it returns.
     ensemble.kill(4);

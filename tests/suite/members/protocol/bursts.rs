@@ -3,12 +3,12 @@
 use std::time::{Duration, Instant};
 
 use harness::codes::{CREATED, DATA_CHANGED, NO_AUTH, NO_NODE};
-use harness::connection::{ConnectRequest, PING_XID, Reply, encode_request};
+use harness::connection::Reply;
 use harness::op::flags::PERSISTENT;
 use harness::watches::{ANY_WATCHER_TYPE, Watch};
 use harness::{Connection, Ensemble, EnsembleOptions, Op, wait};
 
-use super::{TIMEOUT_MS, create};
+use super::TIMEOUT_MS;
 use crate::{ALL_PERMISSIONS, opcode};
 
 /// The metric that counts the fsyncs of the log.
@@ -169,7 +169,7 @@ fn client_that_reads_late_receives_all_large_replies_in_order() {
     let ensemble = Ensemble::start(&three_members());
     let mut client = ensemble.open(ensemble.follower());
     let large: Vec<u8> = (0..=250).cycle().take(500_000).collect();
-    assert_eq!(client.call(&Op::create("/large", &large, PERSISTENT)).err, 0);
+    client.succeed(&Op::create("/large", &large, PERSISTENT));
 
     // The number of children in each large reply shows which writes precede the read.
     let round = |number| {
@@ -199,7 +199,7 @@ fn credentials_in_a_burst_apply_only_to_the_reads_after_them() {
     let credentials = Op::auth("digest", b"anna:secret");
     let mut owner = ensemble.open(follower);
     assert_eq!(owner.call(&credentials).err, 0);
-    assert_eq!(owner.call(&Op::create_with_acl("/secret", ALL_PERMISSIONS, "auth", "")).err, 0);
+    owner.succeed(&Op::create_with_acl("/secret", ALL_PERMISSIONS, "auth", ""));
     owner.create("/open");
 
     let mut client = ensemble.open(follower);

@@ -1,7 +1,6 @@
 //! Tests watch events of connected clients.
 
 use harness::codes::{CHILDREN_CHANGED, CREATED, DATA_CHANGED, DELETED, NO_NODE, NO_WATCHER};
-use harness::connection::encode_request;
 use harness::op::flags::PERSISTENT;
 use harness::watches::ANY_WATCHER_TYPE;
 use harness::{Ensemble, Op, Packet};
@@ -64,7 +63,7 @@ fn event_of_own_write_precedes_its_reply_and_comes_once() {
     assert_eq!(connection.expect_reply().xid, xid);
 
     // Both one-shot watches have fired, so further changes send no event.
-    assert_eq!(connection.call(&Op::set_data("/a", b"1", -1)).err, 0);
+    connection.succeed(&Op::set_data("/a", b"1", -1));
     connection.create("/a/b");
 
     // A data watch and a child watch on a deleted znode cause only one event.

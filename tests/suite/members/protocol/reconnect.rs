@@ -4,7 +4,7 @@ use harness::codes::{CHILDREN_CHANGED, CREATED, DATA_CHANGED, DELETED, NO_NODE};
 use harness::connection::ConnectRequest;
 use harness::op::flags::PERSISTENT;
 use harness::watches::{ReconnectBehavior, Watch};
-use harness::{Connection, Ensemble, EnsembleOptions, Op, Packet, is_apache};
+use harness::{Connection, Ensemble, EnsembleOptions, Op, Packet};
 
 use super::{TIMEOUT_MS, create};
 
@@ -95,10 +95,10 @@ fn check_reconnect(sends_watches: bool) {
     let (mut original, response) = Connection::connect(ensemble.address(2), &ConnectRequest::new(TIMEOUT_MS));
     original.call(&Op::sync("/"));
     if !sends_watches {
-        assert_eq!(original.call(&Op::get_data("/remade", true)).err, 0);
-        assert_eq!(original.call(&Op::exists("/kept", true)).err, 0);
+        original.succeed(&Op::get_data("/remade", true));
+        original.succeed(&Op::exists("/kept", true));
         assert_eq!(original.call(&Op::exists("/came-and-went", true)).err, NO_NODE);
-        assert_eq!(original.call(&Op::get_children("/remade", true)).err, 0);
+        original.succeed(&Op::get_children("/remade", true));
         assert_eq!(original.call(&Watch::Persistent.set_request("/family")).err, 0);
         assert_eq!(original.call(&Watch::Recursive.set_request("/family")).err, 0);
         // A write is acknowledged after all watches set before it are replicated.
@@ -107,10 +107,10 @@ fn check_reconnect(sends_watches: bool) {
     let seen = original.call(&Op::exists("/kept", false)).zxid;
     ensemble.kill(2);
 
-    assert_eq!(writer.call(&Op::delete("/remade")).err, 0);
+    writer.succeed(&Op::delete("/remade"));
     create(&mut writer, "/remade", "again");
     writer.create("/came-and-went");
-    assert_eq!(writer.call(&Op::delete("/came-and-went")).err, 0);
+    writer.succeed(&Op::delete("/came-and-went"));
     writer.create("/family/child");
     let last = writer.call(&Op::set_data("/family/child", b"1", -1)).zxid;
 
@@ -154,7 +154,7 @@ fn check_reconnect(sends_watches: bool) {
     );
 
     // One-shot watches that fired are gone. The others are still set.
-    assert_eq!(reconnected.call(&Op::set_data("/remade", b"", -1)).err, 0);
+    reconnected.succeed(&Op::set_data("/remade", b"", -1));
     reconnected.send(&Op::set_data("/kept", b"", -1)).unwrap();
     assert_eq!(reconnected.expect_event(), (DATA_CHANGED, "/kept".to_owned()));
     assert_eq!(reconnected.expect_reply().err, 0);

@@ -25,7 +25,7 @@ fn lock_of_a_dead_client_ends_although_the_leader_keeps_changing() {
     let mut living = Session::open(&ensemble.addresses(), LONG_MS).unwrap();
     let (mut dead, _) = Connection::open(ensemble.address(1), 8_000);
     let heard_at = Instant::now();
-    assert_eq!(dead.call(&Op::create("/lock", b"", EPHEMERAL)).err, 0);
+    dead.succeed(&Op::create("/lock", b"", EPHEMERAL));
     drop(dead);
 
     let is_freed = (0..20).any(|_| {
@@ -64,7 +64,7 @@ fn clients_keep_their_sessions_through_a_backlog_that_outlasts_their_timeout() {
     let server = Ensemble::start(&options);
     let address = server.address(1);
     // A session that writes alone is not held back.
-    assert_eq!(server.open(1).call(&Op::set_data("/", b"", -1)).err, 0);
+    server.open(1).succeed(&Op::set_data("/", b"", -1));
 
     thread::scope(|scope| {
         for between in [Op::ping(), Op::sync("/"), Op::exists("/", false), Op::who_am_i()] {

@@ -8,7 +8,7 @@ use harness::connection::{ConnectRequest, PING_XID};
 use harness::op::flags::{EPHEMERAL, PERSISTENT};
 use harness::{Connection, Ensemble, Op, Packet, is_apache, wait};
 
-use super::{TIMEOUT_MS, create, read_data, start_standalone};
+use super::{TIMEOUT_MS, read_data, start_standalone};
 
 #[test]
 fn session_moves_between_members_with_its_ephemerals() {
@@ -32,13 +32,13 @@ fn session_moves_between_members_with_its_ephemerals() {
         let stale = format!("/from-the-old-connection-{member}");
         let _may_fail = old.send(&Op::create(&stale, b"", PERSISTENT));
         old.expect_disconnect();
-        assert_eq!(new.call(&Op::sync("/")).err, 0);
+        new.succeed(&Op::sync("/"));
         assert_eq!(read_data(&mut new, &stale), Err(NO_NODE));
         old = new;
     }
 
     // The session still owns its ephemeral znode, so closing it deletes the znode.
-    assert_eq!(old.call(&Op::close_session()).err, 0);
+    old.succeed(&Op::close_session());
     let mut other = ensemble.open(2);
     other.call(&Op::sync("/"));
     assert_eq!(read_data(&mut other, "/mine"), Err(NO_NODE));
@@ -111,10 +111,10 @@ fn expired_session_loses_its_ephemerals() {
 
     // Taken before the request, because the reply may be read any time later.
     let last_request = Instant::now();
-    assert_eq!(silent.call(&Op::create("/silent", b"", EPHEMERAL)).err, 0);
-    assert_eq!(pinging.call(&Op::create("/pinging", b"", EPHEMERAL)).err, 0);
+    silent.succeed(&Op::create("/silent", b"", EPHEMERAL));
+    pinging.succeed(&Op::create("/pinging", b"", EPHEMERAL));
     observer.call(&Op::sync("/"));
-    assert_eq!(observer.call(&Op::exists("/silent", true)).err, 0);
+    observer.succeed(&Op::exists("/silent", true));
 
     let event = wait::until("the ephemeral of the silent session was deleted", || {
         pinging.call(&Op::ping());

@@ -54,7 +54,7 @@ impl FrozenFollower {
             ensemble.four_letter(self.id, "isro").ok().filter(|answer| answer == "rw")
         });
         sleep(READING_TIME);
-        assert_eq!(self.client.call(&Op::create("/resumed-", b"", SEQUENTIAL)).err, 0);
+        self.client.succeed(&Op::create("/resumed-", b"", SEQUENTIAL));
     }
 }
 

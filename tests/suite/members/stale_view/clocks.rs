@@ -36,7 +36,7 @@ fn check_time_is_right(ensemble: &Ensemble) {
     let (mut client, _) = open(ensemble, 1);
     eventually("a new znode had the right time", || (time_error_ms(&mut client).abs() < 5_000).then_some(()));
 
-    assert_eq!(client.call(&Op::create_ttl("/lease", b"", 500)).err, 0);
+    client.succeed(&Op::create_ttl("/lease", b"", 500));
     eventually("the TTL znode expired", || {
         (client.call(&Op::exists("/lease", false)).err == NO_NODE).then_some(())
     });

@@ -51,7 +51,7 @@ fn check_serves_reads_alone(mut ensemble: Ensemble) {
 
     let (mut client, response) = connect(ensemble.address(MEMBER), &read_only_request());
     assert_eq!(response.read_only, Some(true));
-    assert_eq!(client.call(&Op::exists("/data", false)).err, 0);
+    client.succeed(&Op::exists("/data", false));
 }
 
 #[test]

@@ -30,14 +30,14 @@ fn check(ensemble: &Ensemble, leader: usize, member: usize, synced: &str) {
     };
 
     let (mut owner, _) = open(ensemble, leader);
-    assert_eq!(owner.call(&Op::create("/lock", b"", EPHEMERAL)).err, 0);
+    owner.succeed(&Op::create("/lock", b"", EPHEMERAL));
     let (mut reader, _) = open(ensemble, member);
-    assert_eq!(reader.call(&Op::exists("/lock", false)).err, 0);
+    reader.succeed(&Op::exists("/lock", false));
     wait_for_count(all);
 
     ensemble.relay(leader, member).unwrap().stall_large_messages(MTU);
-    assert_eq!(owner.call(&Op::create("/large", &[b'x'; 10 * MTU], PERSISTENT)).err, 0);
-    assert_eq!(owner.call(&Op::close_session()).err, 0);
+    owner.succeed(&Op::create("/large", &[b'x'; 10 * MTU], PERSISTENT));
+    owner.succeed(&Op::close_session());
     eventually("the member disconnected the client that still reads the released lock", || {
         reader.try_call(&Op::exists("/lock", false)).is_none().then_some(())
     });

@@ -51,7 +51,7 @@ fn admin_commands_need_the_token_or_a_configured_administrator() {
     ensemble.restart_with(1, "admin.serverAddress=0.0.0.0");
     ensemble.wait_until_serving();
     assert_status(&ensemble, "POST", "127.0.0.1", &[NO_LOGIN, token], 403);
-    assert_eq!(ensemble.open(1).call(&Op::set_acl("/", ALL_PERMISSIONS, "digest", USER)).err, 0);
+    ensemble.open(1).succeed(&Op::set_acl("/", ALL_PERMISSIONS, "digest", USER));
     assert_status(&ensemble, "POST", "127.0.0.1", &[LOGIN], 403);
 
     std::fs::remove_file(ensemble.directory(1).join("data/state/admin-token")).unwrap();

@@ -114,7 +114,7 @@ fn client_with_one_address_returns_with_its_session() {
 
     // The drained member must also tell a client that its session has ended.
     let (mut client, response) = Connection::open(ensemble.address(leader), TIMEOUT_MS);
-    assert_eq!(client.call(&Op::close_session()).err, 0);
+    client.succeed(&Op::close_session());
     let request = ConnectRequest::resume(&response, 0);
     let rejection =
         wait::until("the member answered", || Connection::try_connect(address, &request, wait::TIMEOUT).ok());

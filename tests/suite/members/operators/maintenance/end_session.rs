@@ -11,7 +11,7 @@ fn session_ends_without_a_writable_console_but_not_in_a_dry_run() {
     let ensemble = Ensemble::start(&options());
     let asked = ensemble.follower();
     let (mut client, response) = Connection::open(ensemble.address(asked), TIMEOUT_MS);
-    assert_eq!(client.call(&Op::create("/lock", b"", EPHEMERAL)).err, 0);
+    client.succeed(&Op::create("/lock", b"", EPHEMERAL));
     let id = format!("{:#x}", response.session);
 
     expect(&ensemble, asked, &format!("end-session {id} --dry-run"), 0, "This deletes 1 znode");
