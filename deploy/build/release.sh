@@ -32,18 +32,14 @@ pack_directory() { # pack_directory NAME: archives $stage/NAME
     tar --create --gzip --owner=0 --group=0 --file "$staging_directory/$1.tar.gz" --directory "$stage" "$1"
 }
 
-# Saves a data directory and a backup, which later versions must open with the same digests.
+# Saves the data of a killed member and a backup, which later versions must open with their digests.
 write_fixtures() {
     local name=corral-$version-fixtures
     local directory=$stage/$name
     mkdir "$directory"
 
-    CORRAL_WRITE_FIXTURE=$directory/data-$version CORRAL_WRITE_BACKUP=$directory/backup-$version \
-        run_tests 'test(data_formats::)'
-
-    # Inspect a copy, so that the fixture stays exactly as the member left it.
-    cp -r "$directory/data-$version/state" "$stage/state"
-    "$CORRAL_BIN" inspect state --summary --json "$stage/state" >"$directory/data-$version.json"
+    CORRAL_WRITE_FIXTURE=$directory/killed-$version CORRAL_WRITE_BACKUP=$directory/backup-$version \
+        run_tests 'test(killed_member_of_this_build)'
     (cd "$directory" && "$CORRAL_BIN" restore --check "backup-$version" >"backup-$version.txt")
 
     chmod -R a+rX "$directory"

@@ -18,6 +18,7 @@ use harness::{
 
 mod data_formats;
 mod deleted_files;
+mod fixture_writer;
 mod large_values;
 
 /// Longer than any fault of these tests.
