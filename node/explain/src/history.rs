@@ -21,7 +21,6 @@ pub(crate) struct KnownAuthors {
     /// The deletions (`true`) and ACL changes of the path.
     pub(crate) rare_changes: Vec<(Transaction, bool)>,
     /// The deletions and ACL changes of its descendants, and the deletions of its ancestors.
-    #[serde(default)]
     pub(crate) around: Vec<RareChange>,
 }
 

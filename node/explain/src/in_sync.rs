@@ -1,5 +1,5 @@
 //! Decides whether a rolling restart may continue.
-use consensus::{InspectError, SyncScope};
+use consensus::SyncScope;
 use futures_util::future::join_all;
 use node_core::context::ServerContext;
 
@@ -27,7 +27,6 @@ pub async fn check_in_sync(context: &ServerContext, scope: SyncScope) -> Result<
                 Ok(Some(reason)) => Err(format!("member {id} reports that {reason}")),
                 _ => Ok(()),
             },
-            Err(InspectError::OtherVersion) => Ok(()),
             Err(error) => Err(format!("member {id} has not confirmed that it reaches all voters: {error}")),
         }
     });

@@ -57,7 +57,7 @@ pub(super) enum AgentCommand {
     },
 }
 
-/// The reply to [`AgentCommand::Install`]. Older builds know only the first variant.
+/// The reply to [`AgentCommand::Install`].
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub(super) enum InstallReply {
@@ -65,15 +65,6 @@ pub(super) enum InstallReply {
     Done(MemberId, Option<Export>),
     /// The server with this configuration would delete the TTL znodes.
     DeletesTtlZnodes { zoo_cfg: String },
-}
-
-/// Part of the error message that replaces [`InstallReply::DeletesTtlZnodes`] if either side is an
-/// older build. The coordinator matches this text, so it must not change.
-pub(super) const DELETES_TTL_ZNODES: &str = "ZooKeeper would delete the TTL znodes";
-
-/// The error message for [`InstallReply::DeletesTtlZnodes`].
-pub(super) fn ttl_refusal(zoo_cfg: &str) -> String {
-    format!("{DELETES_TTL_ZNODES}: add `extendedTypesEnabled=true` to {zoo_cfg}")
 }
 
 /// What to do with the data of an old server.
@@ -87,10 +78,9 @@ pub(super) enum Installation {
         epoch: Option<u64>,
         /// Whether that state has TTL znodes, which ZooKeeper keeps only with
         /// `extendedTypesEnabled`.
-        #[serde(default)]
         has_ttl_znodes: bool,
-        /// Whether the coordinator can parse [`InstallReply::DeletesTtlZnodes`]. An older one
-        /// cannot, and gets an error message instead.
+        /// Always true. Without it, an agent of the previous release does not reply with
+        /// [`InstallReply::DeletesTtlZnodes`].
         #[serde(default)]
         reads_refusal: bool,
     },
@@ -207,12 +197,10 @@ fn install(
 
     match installation {
         Installation::Look => {}
-        Installation::Check { epoch, has_ttl_znodes, reads_refusal } => {
+        Installation::Check { epoch, has_ttl_znodes, .. } => {
             export::check_installable(&server, *epoch)?;
             if *has_ttl_znodes && !server.is_on("extendedTypesEnabled") {
-                let zoo_cfg = zoo_cfg.display().to_string();
-                ensure!(*reads_refusal, ttl_refusal(&zoo_cfg));
-                return Ok(InstallReply::DeletesTtlZnodes { zoo_cfg });
+                return Ok(InstallReply::DeletesTtlZnodes { zoo_cfg: zoo_cfg.display().to_string() });
             }
         }
         Installation::Write(export)
@@ -258,7 +246,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn success_has_the_form_of_older_builds_and_a_refusal_its_own() {
+    fn replies_have_the_form_of_the_previous_release() {
         for (reply, text) in [
             (InstallReply::Done(MemberId::new(2), None), "[2,null]"),
             (InstallReply::DeletesTtlZnodes { zoo_cfg: "a".to_owned() }, r#"{"zoo_cfg":"a"}"#),

@@ -32,8 +32,6 @@ const RECORD: &str = "record";
 const REPORT: &str = "report";
 /// A pending [`Request`]. The process deletes the file once its report shows the result.
 const REQUEST: &str = "request";
-/// The marker that earlier builds wrote after a takeover, instead of a record.
-const TAKEN_OVER: &str = "taken-over";
 
 /// How often to poll a file.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -63,7 +61,7 @@ impl Control {
     /// Whether the member has begun a migration. It had no data at that point, so any data that it
     /// has comes from ZooKeeper.
     pub(super) fn has_begun(&self) -> bool {
-        [RECORD, TAKEN_OVER].iter().any(|name| self.directory.join(name).exists())
+        self.directory.join(RECORD).exists()
     }
 
     /// Takes the lock, and deletes the report and the request of an earlier process.

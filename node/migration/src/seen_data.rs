@@ -24,7 +24,7 @@ use zookeeper_data::later_writes::{LaterWrite, ServerFiles};
 
 use crate::export;
 
-/// The name of the record in the directory of the state. Older builds ignore the file.
+/// The name of the record in the directory of the state.
 const FILE: &str = "ZOOKEEPER_SEEN";
 
 /// The record. The names of its fields are permanent.
@@ -57,7 +57,7 @@ pub(crate) fn record(state_dir: &Path, zxid: Zxid) -> Result<()> {
 }
 
 /// Creates the record for a started member that has none. Such a member may be new, or may have its
-/// data from a backup, from other members or from an older build.
+/// data from a backup or from other members.
 pub fn record_present_files(config: &runtime::Config) {
     let state_dir = DataDirs::of(config).state;
     if SeenData::load(&state_dir).is_some() {

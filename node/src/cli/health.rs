@@ -148,18 +148,17 @@ async fn check_serving(port: WordPort<'_>) -> Result<String, String> {
 /// serving even while its disk hangs, and members with diverged data keep serving because a restart
 /// would not fix them.
 async fn find_warning(port: WordPort<'_>, is_standalone: bool) -> Option<String> {
-    if is_standalone && let Some(cause) = find_cause(port, "iown").await {
-        // Older builds use the second wording.
-        let is_stall = cause.contains("been blocked") || cause.contains("has not ended");
-        if is_stall {
-            return Some(cause);
-        }
+    if is_standalone
+        && let Some(cause) = find_cause(port, "iown").await
+        && cause.contains("been blocked")
+    {
+        return Some(cause);
     }
     find_cause(port, "idif").await
 }
 
 /// Asks why the member is not in sync: because of its own state (`iown`), or because logs or data
-/// have diverged (`idif`). Older builds give no answer.
+/// have diverged (`idif`). ZooKeeper gives no answer.
 async fn find_cause(port: WordPort<'_>, word: &str) -> Option<String> {
     let answer = port.send(word, ANSWER_WAIT).await.ok()?;
     answer.trim().strip_prefix("not in sync: ").map(str::to_owned)

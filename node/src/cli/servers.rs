@@ -142,7 +142,7 @@ async fn has_local_ensemble() -> bool {
     is_default && !is_in_image() && select_ok(questions).await.is_ok()
 }
 
-/// The identity of the server on this client port. Older builds do not report one.
+/// The identity of the server on this client port. ZooKeeper does not report one.
 async fn identity_of(client_address: &str) -> Option<ServerIdentity> {
     ServerIdentity::parse(&discover("adid", client_address).await.ok()?)
 }

@@ -69,7 +69,6 @@ pub(super) fn of_all(roster: &Roster) -> Vec<(MemberId, Finding)> {
     // member with the wrong `myid`, which only the peer can detect.
     let has_not_joined = roster.lone_snapshot_receiver().is_some() || roster.lone_outsider().is_some();
     let is_finding = |error: &InspectError| match error {
-        InspectError::OtherVersion => false,
         InspectError::Rejected(reason) if has_not_joined => reason.contains("`myid`"),
         _ => true,
     };

@@ -163,7 +163,6 @@ fn member_cells(roster: &Roster, id: MemberId) -> Vec<Cell> {
     let Some(state) = roster.states.get(&id) else {
         let role = Cell::text(if roster.leader() == Some(id) { "leader" } else { "" });
         return match roster.missing.get(&id) {
-            Some(InspectError::OtherVersion) => vec![role, Cell::State("older version", Tone::Neutral)],
             Some(InspectError::Rejected(_)) if roster.lone_snapshot_receiver().is_some() => {
                 vec![role, Cell::State("unknown", Tone::Neutral)]
             }
@@ -196,7 +195,7 @@ fn member_cells(roster: &Roster, id: MemberId) -> Vec<Cell> {
 fn add_processes(answer: &mut Answer, roster: &Roster) {
     let rows = roster.states.iter().map(|(id, state)| {
         let cpu_ms = state.process_cpu_seconds.map(|seconds| (seconds * 1_000.0) as i64);
-        let times = [state.uptime_ms, cpu_ms].map(|millis| millis.map(Cell::millis).into());
+        let times = [Some(state.uptime_ms), cpu_ms].map(|millis| millis.map(Cell::millis).into());
         let sizes = [state.process_bytes, Some(state.memory), state.memory_max]
             .map(|bytes| bytes.map(Cell::Bytes).into());
         [Cell::count(id.get())].into_iter().chain(times).chain(sizes).collect()

@@ -1,8 +1,7 @@
 //! Collects the state that a member reports about itself for `corral status`.
 //!
-//! The queried member requests a [`MemberState`] from every member as JSON. A field that an older
-//! build does not send takes its default. The field names are part of that format, so some keep an
-//! older word.
+//! The queried member requests a [`MemberState`] from every member as JSON. The field names are
+//! part of that format. A field that the previous release does not send takes its default.
 use std::collections::BTreeMap;
 
 use consensus::Role;
@@ -35,7 +34,7 @@ pub(crate) struct MemberState {
     pub(super) has_new_leader: bool,
 
     // The process.
-    pub(super) uptime_ms: Option<i64>,
+    pub(super) uptime_ms: i64,
     /// The resident set size.
     pub(super) process_bytes: Option<u64>,
     pub(super) process_cpu_seconds: Option<f64>,
@@ -51,7 +50,7 @@ pub(crate) struct MemberState {
     /// Blocked operations, each with its age in milliseconds.
     pub(super) overdue: Vec<(WorkKind, i64)>,
     /// Whether the member can count towards a quorum.
-    pub(super) is_fit: Option<bool>,
+    pub(super) is_fit: bool,
     /// Whether the member has a new log, and has not finished voter recovery.
     pub(super) lacks_vote: bool,
     /// Whether the member neither serves nor stands for election.
@@ -180,7 +179,7 @@ impl MemberState {
             leader: status.leader,
             term: status.term,
             has_new_leader,
-            uptime_ms: Some(context.started.elapsed().as_millis() as i64),
+            uptime_ms: context.started.elapsed().as_millis() as i64,
             process_bytes: Some(process::resident_bytes()),
             process_cpu_seconds: Some(process::cpu_seconds()),
             silent: status.silent.iter().copied().collect(),
@@ -191,7 +190,7 @@ impl MemberState {
                 .iter()
                 .map(|(kind, age)| (*kind, age.as_millis() as i64))
                 .collect(),
-            is_fit: Some(consensus.is_fit()),
+            is_fit: consensus.is_fit(),
             lacks_vote: !status.vote_recovered,
             is_excluded: status.excluded,
             not_ready_reason: status

@@ -163,14 +163,11 @@ fn margin(roster: &Roster) -> String {
     }
 
     let voters = roster.voters();
-    let is_up = |id: &&MemberId| match roster.states.get(id) {
-        Some(state) => state.is_fit.unwrap_or(state.serves_writes && !state.lacks_vote && !state.is_stuck()),
-        None => roster.missing.get(id) == Some(&InspectError::OtherVersion),
-    };
+    let is_up = |id: &&MemberId| roster.states.get(id).is_some_and(|state| state.is_fit);
 
     let stuck = stuck_voters(roster);
     let majority = roster.majority();
-    let working = voters.iter().filter(|id| is_up(id) || roster.states.contains_key(id)).count() - stuck;
+    let working = voters.iter().filter(|id| roster.states.contains_key(id)).count() - stuck;
     if stuck > 0 && working < majority {
         return " Too few voters are working, so writes are blocked.".to_owned();
     }

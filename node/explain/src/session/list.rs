@@ -33,7 +33,6 @@ pub(crate) struct OpenConnections {
     /// The milliseconds until each session expires. Only the leader knows them.
     deadlines: Vec<(SessionId, Millis)>,
     /// Whether the member's recorder is off, so that it cannot list its connections.
-    #[serde(default)]
     is_off: bool,
     /// The members whose open connections are all known.
     #[serde(skip)]

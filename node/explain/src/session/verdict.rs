@@ -143,7 +143,7 @@ pub(crate) fn judge(timeline: &Timeline) -> SessionVerdict<'_> {
 
 /// Finds the cause of the expiry at `at`.
 fn find_cause<'a>(timeline: &'a Timeline, at: Moment, end: &'a SessionEnd) -> Result<Cause<'a>, Doubt> {
-    if let Some(operator) = operator(timeline, end) {
+    if let Some(operator) = end.decision.as_ref().and_then(|decision| decision.operator.as_deref()) {
         return Ok(Cause::Operator(operator));
     }
     // A migration gives each session a placeholder connection, to member 0.
@@ -206,16 +206,6 @@ fn find_cause<'a>(timeline: &'a Timeline, at: Moment, end: &'a SessionEnd) -> Re
     } else {
         Ok(Cause::Silent(silence))
     }
-}
-
-/// The operator who ended the session, if any.
-fn operator<'a>(timeline: &'a Timeline, end: &'a SessionEnd) -> Option<&'a str> {
-    // A leader running an older release records only the notice.
-    let noticed = timeline.notices.iter().find_map(|(_, notice)| match &notice.kind {
-        NoticeKind::EndedByOperator { operator } => Some(operator.as_str()),
-        _ => None,
-    });
-    end.decision.as_ref().map_or(noticed, |decision| decision.operator.as_deref())
 }
 
 /// An outage of the session's member, as seen by that member or else by the leader.

@@ -24,7 +24,7 @@ use proto::Zxid;
 
 use super::stop::old_hosts;
 use super::{Answers, CommandTemplate, Coordinator};
-use crate::agent::{AgentCommand, DELETES_TTL_ZNODES, InstallReply, Installation, ttl_refusal};
+use crate::agent::{AgentCommand, InstallReply, Installation};
 use crate::record::Export;
 use crate::report::Request;
 
@@ -52,7 +52,6 @@ impl Coordinator {
         old_via: Option<&CommandTemplate>,
     ) -> Result<()> {
         let reports = || answers.overview.reports.values();
-        // `reads_refusal` tells the agent that this build can parse all of its replies.
         let check = match request {
             // No member has retired yet, so a failure leaves Corral serving.
             Request::Retire if !answers.overview.is_rolling_back() => Installation::Check {
@@ -167,16 +166,17 @@ impl Coordinator {
 
         let mut replies = Replies::default();
         for (host, result) in hosts.iter().zip(results) {
-            let (reason, deletes_ttl_znodes) = match result {
+            let reason = match result {
                 Ok(InstallReply::Done(id, export)) => {
                     replies.exports.insert(id, export);
                     continue;
                 }
-                Ok(InstallReply::DeletesTtlZnodes { zoo_cfg }) => (ttl_refusal(&zoo_cfg), true),
-                // The agent of an older build reports this only as an error message.
-                Err(error) => (format!("{error:#}"), error.to_string().contains(DELETES_TTL_ZNODES)),
+                Ok(InstallReply::DeletesTtlZnodes { zoo_cfg }) => {
+                    replies.deletes_ttl_znodes = true;
+                    format!("ZooKeeper would delete the TTL znodes: add `extendedTypesEnabled=true` to {zoo_cfg}")
+                }
+                Err(error) => format!("{error:#}"),
             };
-            replies.deletes_ttl_znodes |= deletes_ttl_znodes;
             replies.failures.push(format!("ZooKeeper on host {host} cannot take the data: {reason}"));
         }
         Ok(replies)

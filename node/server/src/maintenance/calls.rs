@@ -1,8 +1,7 @@
 //! Sends and handles the requests between members that maintenance commands need.
 //!
 //! The requests are encoded as JSON, and share the `inspect` RPC with the questions of
-//! `node_explain`. An older release replies that it does not know them. For compatibility, every
-//! new field needs a default.
+//! `node_explain`. Every new field needs a default, because the previous release does not send it.
 use std::sync::{Arc, Weak};
 
 use anyhow::{Context as _, ensure};

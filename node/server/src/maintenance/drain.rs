@@ -13,7 +13,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
-use consensus::{InspectError, Role, Status};
+use consensus::{Role, Status};
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
@@ -63,7 +63,6 @@ pub struct DrainProgress {
     pub returned: usize,
     /// Whether the member is drained, but too few other voters are healthy to keep a quorum without
     /// it.
-    #[serde(default)]
     pub is_needed: bool,
 }
 
@@ -129,8 +128,7 @@ async fn is_spare(context: &ServerContext, draining: MemberId) -> bool {
     let checks = others.map(|id| async move {
         // Ask this first, because the call waits out the leader change that a drain causes.
         let reply = Call::AcceptsSessions.send::<bool>(context, *id).await;
-        let stays = matches!(reply, Ok(true) | Err(InspectError::OtherVersion));
-        stays && context.consensus.is_member_fit(*id).await
+        reply == Ok(true) && context.consensus.is_member_fit(*id).await
     });
 
     let healthy = join_all(checks).await.into_iter().filter(|is_healthy| *is_healthy).count();
@@ -139,14 +137,10 @@ async fn is_spare(context: &ServerContext, draining: MemberId) -> bool {
 
 async fn ask(context: &ServerContext, member: MemberId, call: Call) -> Result<DrainProgress> {
     check_member(context, member)?;
-    call.send(context, member).await.map_err(|error| match error {
-        InspectError::OtherVersion => anyhow!("member {member} runs an older version, which cannot drain"),
-        error => anyhow!("member {member} is not responding: {error}"),
-    })
+    call.send(context, member).await.map_err(|error| anyhow!("member {member} is not responding: {error}"))
 }
 
-/// Whether any member except `draining` accepts sessions. An older release cannot say, so it counts
-/// as long as it is running.
+/// Whether any member except `draining` accepts sessions.
 async fn has_other_member(context: &ServerContext, draining: MemberId) -> bool {
     let members = Vec::from_iter(context.consensus.status().borrow().members.keys().copied());
     let mut replies = FuturesUnordered::new();
@@ -155,7 +149,7 @@ async fn has_other_member(context: &ServerContext, draining: MemberId) -> bool {
     }
 
     while let Some(reply) = replies.next().await {
-        if matches!(reply, Ok(true) | Err(InspectError::OtherVersion)) {
+        if reply == Ok(true) {
             return true;
         }
     }

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use consensus::{InspectError, Status, SyncScope};
+use consensus::{Status, SyncScope};
 use node_core::context::ServerContext;
 use node_telemetry::recorder::series::HandOver;
 use proto::MemberId;
@@ -38,7 +38,11 @@ pub(crate) async fn move_to(
     let term = status.borrow().term;
     let refusal = match obstacle(context, successor).await {
         Some(obstacle) => Some(obstacle),
-        None => request_transfer(context, leader, successor, operator).await?,
+        None => {
+            let call = Call::TransferLeadership { successor, operator: operator.to_owned() };
+            // A failed call is no refusal: the transfer may have begun and outlasted its timeout.
+            call.send(context, leader).await.unwrap_or(None)
+        }
     };
     if let Some(refusal) = refusal {
         bail!("member {successor} cannot take over from member {leader}, because {refusal}");
@@ -57,35 +61,10 @@ pub(crate) async fn move_to(
     }
 }
 
-/// Asks the leader to hand over. Returns its reason if it refuses.
-async fn request_transfer(
-    context: &ServerContext,
-    leader: MemberId,
-    successor: MemberId,
-    operator: &str,
-) -> Result<Option<String>> {
-    let call = Call::TransferLeadership { successor, operator: operator.to_owned() };
-    match call.send(context, leader).await {
-        Ok(refusal) => Ok(refusal),
-        Err(InspectError::OtherVersion) => {
-            bail!("the leader, member {leader}, runs an older version, which hands over only when it stops")
-        }
-        // The transfer may have begun and outlasted the call's timeout.
-        Err(_) => Ok(None),
-    }
-}
-
 /// Asks a member why it should not lead. Returns `None` if it can.
 pub(super) async fn obstacle(context: &ServerContext, member: MemberId) -> Option<String> {
-    match Call::CanLead.send(context, member).await {
-        Ok(obstacle) => obstacle,
-        // An older release can take over too, but it only reports whether it is in sync.
-        Err(InspectError::OtherVersion) => {
-            let checked = context.consensus.check_in_sync(SyncScope::Running).await;
-            checked.err().map(|reason| format!("it runs an older version, and {reason}"))
-        }
-        Err(error) => Some(format!("it is not responding: {error}")),
-    }
+    let reply = Call::CanLead.send(context, member).await;
+    reply.unwrap_or_else(|error| Some(format!("it is not responding: {error}")))
 }
 
 /// Returns why this member should not lead, or `None` if it can.

@@ -2,7 +2,7 @@
 //!
 //! The operator may send a command to any member. That member validates it, forwards it to the
 //! member concerned (`calls`), and waits for the result. None of this is stored in the replicated
-//! state, so members of older releases can run in the same ensemble.
+//! state.
 //!
 //! | command | file | the rest of the work |
 //! |---|---|---|

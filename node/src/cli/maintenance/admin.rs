@@ -129,9 +129,7 @@ pub(super) async fn read_answer(response: Response<Incoming>) -> Result<Value> {
         RefusalReason::LoginNeeded => {
             Reason::NoAuth.with(format_args!("{}. {LOGIN_ADVICE}.", text.trim_end_matches('.'))).into()
         }
-        RefusalReason::UnknownCommand => {
-            anyhow!("this server is ZooKeeper, or an older Corral: choose another with --server")
-        }
+        RefusalReason::UnknownCommand => anyhow!("this server is ZooKeeper: choose another with --server"),
         RefusalReason::NotServing | RefusalReason::Other => error,
     })
 }

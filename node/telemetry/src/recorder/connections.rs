@@ -32,8 +32,7 @@ pub struct ConnectionRecord {
     pub users: String,
     /// This member's last zxid when the session was attached.
     pub attached_at: Zxid,
-    /// When the session was attached; `None` in records from older releases.
-    #[serde(default)]
+    /// When the session was attached. An archived record may lack it.
     pub began: Option<Millis>,
     /// When the last packet from the client arrived.
     pub last_packet: Millis,

@@ -37,8 +37,8 @@ pub struct SessionReport {
     pub boot: u64,
     /// The earlier runs whose connections and notices of this session are part of the report.
     pub earlier_boots: Vec<u64>,
-    /// The last command that the member had applied; `None` from older releases.
-    pub applied: Option<Moment>,
+    /// The last command that the member had applied.
+    pub applied: Moment,
     /// Whether the recorder is off, so that not even the open connections are known.
     pub is_off: bool,
 
@@ -201,7 +201,7 @@ impl Recorder {
     ) -> Reports {
         let empty = SessionReport {
             boot,
-            applied: Some(applied),
+            applied,
             is_off: !self.is_on,
             silent_members: self.silent_members(),
             ..SessionReport::default()

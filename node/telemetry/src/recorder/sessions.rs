@@ -82,11 +82,9 @@ pub struct SessionEnd {
     pub ephemerals: usize,
     /// The first few of their paths.
     pub first_ephemerals: Vec<ZnodePath>,
-    /// The run of `member` that had the last connection; `None` from older releases.
-    #[serde(default)]
+    /// The run of `member` that had the last connection. An archived record may lack it.
     pub boot: Option<u64>,
     /// The circumstances of an expiry. Only the member that led at the time records them.
-    #[serde(default)]
     pub decision: Option<ExpiryDecision>,
 }
 

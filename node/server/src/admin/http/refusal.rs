@@ -1,8 +1,6 @@
 //! Tells the command line why the AdminServer refused a request, in a machine-readable form.
 //!
-//! The reason is sent in a header, because the bodies must match ZooKeeper's. Older builds of the
-//! command line ignore the header and search the error text instead, so the errors must keep the
-//! phrases that this file looks for.
+//! The reason is sent in a header, because the bodies must match ZooKeeper's.
 use axum::http::HeaderMap;
 use node_explain::Rejection;
 
@@ -30,10 +28,10 @@ impl RefusalReason {
         known.into_iter().find(|reason| word == reason.word()).unwrap_or(Self::Other)
     }
 
-    /// ZooKeeper and older builds send only the text.
+    /// ZooKeeper sends only the text.
     fn of_text(status: u16, error: &str) -> Self {
         match status {
-            401 | 403 if error.starts_with("Not auth") || error.contains("Log in") => Self::LoginNeeded,
+            401 | 403 if error.starts_with("Not auth") => Self::LoginNeeded,
             _ if error.starts_with("Unknown command") => Self::UnknownCommand,
             _ if error.contains("not currently serving") => Self::NotServing,
             _ => Self::Other,
@@ -85,7 +83,7 @@ mod tests {
     #[test]
     fn reason_of_a_newer_build_is_accepted() {
         let response = [(HEADER, "new_reason")].into_response();
-        assert_eq!(RefusalReason::of_response(403, response.headers(), "Log in"), RefusalReason::Other);
+        assert_eq!(RefusalReason::of_response(403, response.headers(), "Not authorized"), RefusalReason::Other);
     }
 
     #[test]
@@ -93,11 +91,10 @@ mod tests {
         for (status, text, reason) in [
             (401, "Not authenticated", RefusalReason::LoginNeeded),
             (403, "Not authorized", RefusalReason::LoginNeeded),
-            (403, "Log in as an administrator.", RefusalReason::LoginNeeded),
             (200, "Unknown command: drain", RefusalReason::UnknownCommand),
             (200, "This ZooKeeper instance is not currently serving requests", RefusalReason::NotServing),
             (401, "A client certificate is required", RefusalReason::Other),
-            (404, "/Log in does not exist.", RefusalReason::Other),
+            (404, "Not authorized", RefusalReason::Other),
         ] {
             assert_eq!(RefusalReason::of_response(status, &HeaderMap::new(), text), reason, "{text}");
         }
