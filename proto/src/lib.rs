@@ -32,6 +32,7 @@ pub mod lease;
 pub mod limits;
 pub mod names;
 pub mod op;
+pub mod password;
 pub mod path;
 pub mod reply;
 pub mod request;

@@ -25,7 +25,7 @@ use runtime::durable;
 use storage::offline::{self, LogPosition};
 use zookeeper_data::directory::DIRECTORY;
 use zookeeper_data::export::{self, write_snapshot};
-use zookeeper_data::session_password;
+use proto::password::zookeeper_password;
 
 use super::Print;
 use super::control::{Control, ignore_missing};
@@ -171,7 +171,7 @@ pub(super) fn install(server: &ZooKeeperConfig, export: &Export, snapshot: &[u8]
 fn warnings(config: &Config, machine: &Machine) -> Vec<String> {
     // ZooKeeper derives a session's password from its id, so it rejects one that Corral has chosen.
     let with_corral_password =
-        machine.sessions().filter(|session| session.password != session_password(session.id)).count();
+        machine.sessions().filter(|session| session.password != zookeeper_password(session.id)).count();
     let expire = (with_corral_password > 0 && config.zookeeper_passwords != RolloutStage::Send).then(|| {
         format!(
             "{with_corral_password} sessions will expire, because `corral.zookeeperPasswords` is not `send`"

@@ -19,11 +19,11 @@ use machine::{
     ConnectionId, FeatureLevel, GlobalsRecord, Machine, QUOTAS, Record, RecordKey, Session, ZNODE_BYTES,
     ZnodeKind, ZnodeRecord,
 };
+use proto::password::zookeeper_password;
 use proto::{Attachment, ClusterId, MemberId, Seq, SessionId, Text, ZnodePath, Zxid};
 
 use crate::config_znode::{self, CONFIG};
 use crate::mirror::{Mirror, Znode};
-use crate::password::session_password;
 use crate::txn::{CONTAINER_OWNER, TTL_BITS, TTL_OWNER};
 
 /// Number of epochs to skip, because an unnoticed election may have shown clients a newer epoch.
@@ -269,7 +269,7 @@ pub fn epoch_of(cluster: ClusterId) -> u64 {
 fn session_record(id: SessionId, timeout_ms: i32) -> Record {
     Record::Session(Session {
         id,
-        password: session_password(id),
+        password: zookeeper_password(id),
         timeout_ms: timeout_ms.unsigned_abs(),
         attachment: Attachment::new(1),
         next_seq: Seq::new(1),

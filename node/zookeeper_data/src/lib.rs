@@ -14,11 +14,9 @@ pub mod later_writes;
 pub mod learner;
 pub mod log;
 mod mirror;
-mod password;
 pub mod snapshot;
 mod txn;
 
 pub use input::InvalidPath;
 pub use mirror::{Mirror, Verification};
-pub use password::session_password;
 pub use txn::Txn;

@@ -35,7 +35,7 @@ const FORBIDDEN: [(&str, &[&str]); 11] = [
     ("bench", &["tokio", "machine", "consensus"]),
     ("zookeeper_data", &["tokio", "consensus"]),
     ("node_remote", &["consensus"]),
-    ("node_core", &["axum", "bench", "clap", "maud", "node_remote"]),
+    ("node_core", &["axum", "bench", "clap", "maud", "node_remote", "zookeeper_data"]),
 ];
 
 /// Crates that are a single subsystem, and so have no layers.

@@ -19,10 +19,10 @@ use machine::{ConnectionId, PASSWORD_BYTES};
 use node_config::{RolloutStage, SessionConfig};
 use proto::jute::connect;
 use proto::request::ConnectRequest;
+use proto::password::zookeeper_password;
 use proto::{SessionId, Text, Zxid, lease};
 use runtime::random::secret;
 use subtle::ConstantTimeEq;
-use zookeeper_data::session_password;
 
 use crate::context::ServerContext;
 use crate::serving::Serving;
@@ -283,7 +283,7 @@ pub(super) fn with_client_password(
     mut response: ConnectResponse,
 ) -> ConnectResponse {
     if context.config.zookeeper_passwords == RolloutStage::Send {
-        response.password = session_password(response.session);
+        response.password = zookeeper_password(response.session);
     }
     response
 }
@@ -291,7 +291,7 @@ pub(super) fn with_client_password(
 /// Whether the client has the password that ZooKeeper derives from the session id, and may use it.
 fn has_zookeeper_password(context: &ServerContext, request: &ConnectRequest) -> bool {
     context.config.zookeeper_passwords != RolloutStage::Off
-        && *request.password == session_password(request.session)
+        && *request.password == zookeeper_password(request.session)
 }
 
 /// The password of a session; `None` if this member does not know the session.
