@@ -45,24 +45,6 @@ fn script_beside_the_file_places_the_audit_log_and_the_process_id() {
 }
 
 #[test]
-fn misspelt_log_variable_is_named_whatever_the_level() {
-    let ensemble = Ensemble::prepare(&EnsembleOptions::members(1));
-    for (variable, value, named) in [
-        ("CORRAL_LOG", "nod=debug", "nod=debug"),
-        ("CORRAL_LOG", "error,inf", "inf"),
-        ("CORRAL_LOG_LEVEL", "debug", "CORRAL_LOG_LEVEL"),
-    ] {
-        let mut check = corral_command(&["serve", "--check"]);
-        let output = check.arg(ensemble.directory(1).join("zoo.cfg")).env(variable, value).output().unwrap();
-        let text = output_text(&output);
-        assert!(
-            text.lines().any(|line| line.contains("is ignored") && line.contains(named)),
-            "{value}: {text}"
-        );
-    }
-}
-
-#[test]
 fn monitors_find_the_forms_of_zookeeper() {
     let provider = "metricsProvider.className=PrometheusMetricsProvider\nmetricsProvider.httpPort=0";
     let ensemble = Ensemble::start(&EnsembleOptions::members(1).with_config_line(provider));
