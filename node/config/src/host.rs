@@ -52,7 +52,7 @@ impl HostEnvironment for LocalHost {
         // Callers skip optional files that are missing. A dangling symlink shows that the operator
         // expects the file, so it is reported as a different kind of error.
         let explain = |error: io::Error| dangling_link(file).unwrap_or(error);
-        std::fs::read(file).map(|bytes| decode(&bytes)).map_err(explain)
+        std::fs::read(file).map(|bytes| decode_text(&bytes)).map_err(explain)
     }
 
     fn variables(&self) -> BTreeMap<String, String> {
@@ -106,7 +106,7 @@ fn dangling_link(file: &Path) -> Option<io::Error> {
 
 /// Decodes a text file by its byte order mark, or as UTF-8. A line that is not UTF-8 is read as
 /// ISO-8859-1, as Java does, so that comments may have any encoding.
-fn decode(bytes: &[u8]) -> String {
+pub fn decode_text(bytes: &[u8]) -> String {
     if let Some((encoding, _)) = Encoding::for_bom(bytes) {
         return encoding.decode_with_bom_removal(bytes).0.into_owned();
     }
@@ -120,10 +120,10 @@ mod tests {
 
     #[test]
     fn files_may_have_any_encoding() {
-        assert_eq!(decode(b"# Gr\xf6\xdfe\ndataDir=/gr\xc3\xb6\n"), "# Größe\ndataDir=/grö\n");
-        assert!(decode(b"# \xd0\xc4\xcc\xf8\na=1").ends_with("\na=1"));
-        assert_eq!(decode(b"\xef\xbb\xbfa=1"), "a=1");
-        assert_eq!(decode(b"\xff\xfea\0=\x001\0"), "a=1");
+        assert_eq!(decode_text(b"# Gr\xf6\xdfe\ndataDir=/gr\xc3\xb6\n"), "# Größe\ndataDir=/grö\n");
+        assert!(decode_text(b"# \xd0\xc4\xcc\xf8\na=1").ends_with("\na=1"));
+        assert_eq!(decode_text(b"\xef\xbb\xbfa=1"), "a=1");
+        assert_eq!(decode_text(b"\xff\xfea\0=\x001\0"), "a=1");
     }
 
     #[test]

@@ -59,7 +59,7 @@ pub use auth_to_local::AuthToLocal;
 pub use auth_to_local::Principal;
 pub use drift::unapplied_edits;
 pub use error::{ConfigError, SettingLocation};
-pub use host::{HostEnvironment, LocalHost};
+pub use host::{HostEnvironment, LocalHost, decode_text};
 use java_flags::JavaFlags;
 pub use kerberos::KerberosConfig;
 pub use memory::default_memory_limit;

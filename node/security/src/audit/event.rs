@@ -185,25 +185,10 @@ impl<'a> AuditEvent<'a> {
 /// lines, and characters that hide or reorder text. Backslashes are doubled, so that `\t` is
 /// unambiguous.
 fn write_field(out: &mut String, name: &str, value: &str) {
-    out.extend([name, "="]);
-    let mut chars = value.chars();
-    for c in chars.by_ref().take(FIELD_CHARS_MAX) {
-        let is_unusual_space = c.is_whitespace() && c != ' ';
-        if c == '\\' || is_invisible(c) || c.is_control() || is_unusual_space {
-            out.extend(c.escape_default());
-        } else {
-            out.push(c);
-        }
-    }
-    out.push_str(if chars.next().is_some() { "…\t" } else { "\t" });
-}
-
-/// Whether a character has no width, or changes the direction of the text.
-const fn is_invisible(c: char) -> bool {
-    matches!(
-    c,
-    '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}'
-    )
+    let end = value.char_indices().nth(FIELD_CHARS_MAX).map_or(value.len(), |(index, _)| index);
+    // Quotes have no meaning in a line, so they need no escape.
+    let escaped = value[..end].escape_debug().to_string().replace("\\\"", "\"").replace("\\'", "'");
+    out.extend([name, "=", &escaped, if end < value.len() { "…\t" } else { "\t" }]);
 }
 
 /// `2027-01-31 09:00:00,000`, in UTC.
@@ -235,13 +220,13 @@ mod tests {
         let actor = Actor { session: None, user: "a\tresult=success\n".to_owned(), ip: None };
         let mut line = String::new();
         AuditEvent::new("delete", AuditResult::Failure)
-            .at("/ü \u{2028}\u{202e}\\t")
+            .at("/ü 'नमस्ते' \u{2028}\u{202e}\\t\\\"")
             .write_line(&mut line, 1_500, &actor);
 
         assert_eq!(
             line,
             "1970-01-01 00:00:01,500 ERROR audit.Slf4jAuditLogger: user=a\\tresult=success\\n\t\
-             operation=delete\tznode=/ü \\u{2028}\\u{202e}\\\\t\tresult=failure\n"
+             operation=delete\tznode=/ü 'नमस्ते' \\u{2028}\\u{202e}\\\\t\\\\\"\tresult=failure\n"
         );
     }
 }

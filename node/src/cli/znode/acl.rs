@@ -1,9 +1,9 @@
 //! Implements `corral acl`, which prints and replaces ACLs, and computes `digest` identities.
 use std::ffi::OsString;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use clap::{Args, Subcommand};
-use node_config::DigestAlgorithm;
+use node_config::{DigestAlgorithm, decode_text};
 use node_remote::text::visible;
 use proto::jute::reply;
 use proto::{Acl, Op, Version};
@@ -135,9 +135,9 @@ async fn set(options: &SetAclOptions) -> Result<()> {
 }
 
 fn print_identity(argument: &OsString, algorithm: DigestAlgorithm) -> Result<()> {
-    let credentials = String::from_utf8(read_argument(argument)?).context("the credentials are not UTF-8")?;
-    // Strip the byte order mark and the line break that editors and `echo` add to a file.
-    let credentials = credentials.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
+    let credentials = decode_text(&read_argument(argument)?);
+    // Strip the line break that editors and `echo` add to a file.
+    let credentials = credentials.trim_end_matches(['\r', '\n']);
     let is_complete = credentials.split_once(':').is_some_and(|(_, password)| !password.is_empty());
     ensure!(is_complete, "the credentials must be USER:PASSWORD");
 

@@ -98,8 +98,7 @@ impl TicketChecker {
         ensure!(
             default_realm.is_some() || !needs_realm,
             "the library finds no `default_realm` in krb5.conf, so the rule DEFAULT would shorten no \
-             principal: set `java.security.krb5.conf` or `java.security.krb5.realm`. `[libdefaults]` must \
-             begin its line, without a byte order mark"
+             principal: set `java.security.krb5.conf` or `java.security.krb5.realm`"
         );
 
         Ok(Some(Service { principal, default_realm }))

@@ -15,11 +15,12 @@
 //! The first line is the [`Head`], and the last one the [`Tail`]. A znode's `counter` is the number
 //! of its next sequential child. In memory, the content of a dump is an [`Image`].
 use std::borrow::Cow;
-use std::io::{self, BufRead, Read as _, Write};
+use std::io::{self, BufRead, BufReader, Read, Write};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use crc32fast::Hasher;
+use encoding_rs_io::DecodeReaderBytesBuilder;
 use proto::request::{Lifetime, TTL_MAX_MS};
 use proto::{Acl, Id, Permissions, ZnodePath};
 use serde::{Deserialize, Serialize};
@@ -38,7 +39,6 @@ const IF_EDITED: &str = " (if you have edited it, add --edited)";
 
 const HEAD_START: &[u8] = br#"{"corral_dump":"#;
 const TAIL_START: &[u8] = br#"{"znodes":"#;
-const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// The first line. In every format, it begins with the format number.
 #[derive(Serialize, Deserialize)]
@@ -134,7 +134,8 @@ fn encode<'a>(root: &str, znode: &'a ImageZnode, data: Option<&'a [u8]>) -> Line
 }
 
 /// Reads and verifies a whole dump, and keeps the subtree at `path`, or all of it.
-pub(super) fn read(mut input: impl BufRead, path: Option<&str>) -> Result<Image> {
+pub(super) fn read(input: impl Read, path: Option<&str>) -> Result<Image> {
+    let mut input = as_utf8(input);
     let damaged = |fault: &str| Reason::Damaged.with(format_args!("the dump is damaged: {fault}{IF_EDITED}"));
     let (mut origin, mut checksum) = read_head(&mut input)?;
     if let Some(path) = path {
@@ -184,15 +185,10 @@ pub(super) fn read(mut input: impl BufRead, path: Option<&str>) -> Result<Image>
 
 /// Reads an edited dump: JSON documents in any order and layout. A head and a tail are ignored.
 /// Without `path`, the root is the znode with the shortest path.
-pub(super) fn read_edited(mut input: impl BufRead, path: Option<&str>) -> Result<Image> {
-    if input.fill_buf()?.starts_with(BYTE_ORDER_MARK) {
-        input.consume(BYTE_ORDER_MARK.len());
-    }
-    let is_utf16 = input.fill_buf()?.contains(&0);
-    ensure!(
-        !is_utf16,
-        Reason::Damaged.with("the file is compressed or in UTF-16: unpack it, or save it as UTF-8")
-    );
+pub(super) fn read_edited(input: impl Read, path: Option<&str>) -> Result<Image> {
+    let mut input = as_utf8(input);
+    let is_binary = input.fill_buf()?.contains(&0);
+    ensure!(!is_binary, Reason::Damaged.with("the file is not text: if it is compressed, unpack it"));
 
     let mut decoder = Decoder::default();
     for (number, document) in (1_u64..).zip(serde_json::Deserializer::from_reader(input).into_iter()) {
@@ -221,20 +217,21 @@ pub(super) fn read_edited(mut input: impl BufRead, path: Option<&str>) -> Result
     Ok(image)
 }
 
+/// Decodes a file by its byte order mark. Without one, it is UTF-8.
+fn as_utf8(input: impl Read) -> impl BufRead {
+    BufReader::new(DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(input))
+}
+
 /// Reads the first line, and returns its origin and the checksum so far.
 fn read_head(input: &mut impl BufRead) -> Result<(Origin, Hasher)> {
     let damaged = || Reason::Damaged.with(format_args!("the dump is damaged: line 1{IF_EDITED}"));
     // Check the prefix first, because another kind of file may have no line break for gigabytes.
     let mut line = Vec::new();
-    input.take((BYTE_ORDER_MARK.len() + HEAD_START.len()) as u64).read_to_end(&mut line)?;
-    if line.starts_with(BYTE_ORDER_MARK) {
-        line.drain(..BYTE_ORDER_MARK.len());
-    }
-
+    input.take(HEAD_START.len() as u64).read_to_end(&mut line)?;
     ensure!(
         line.starts_with(HEAD_START),
         Reason::Damaged.with(format_args!(
-            "this is neither a dump nor a backup of Corral, or it is compressed or in UTF-16{IF_EDITED}"
+            "this is neither a dump nor a backup of Corral, or it is compressed{IF_EDITED}"
         ))
     );
 
@@ -380,12 +377,16 @@ mod tests {
     }
 
     #[test]
-    fn converted_line_ends_and_a_byte_order_mark_do_not_matter() {
+    fn line_ends_and_encoding_do_not_matter() {
         let variants =
             [FIXTURE.replace('\n', "\r\n"), format!("\u{feff}{FIXTURE}\n"), FIXTURE.trim_end().to_owned()];
         for variant in variants {
             assert_eq!(written(read(variant.as_bytes(), None)), FIXTURE);
         }
+
+        // Windows PowerShell redirects output in this encoding.
+        let utf16 = Vec::from_iter(format!("\u{feff}{FIXTURE}").encode_utf16().flat_map(u16::to_le_bytes));
+        assert_eq!(written(read(&*utf16, None)), FIXTURE);
     }
 
     #[test]

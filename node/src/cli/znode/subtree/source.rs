@@ -4,7 +4,7 @@
 //! A server *masks* an ACL for a client without the permission `a`: it shows `x` for each password
 //! hash. Such znodes count as unreadable.
 use std::fs::File;
-use std::io::{self, BufReader, Read};
+use std::io::{self, Read};
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -101,7 +101,7 @@ pub(super) fn read_file(file: &Path, chroot: &str, path: Option<&str>, is_edited
 
     if start != BACKUP_START {
         let read = if is_edited { dump_file::read_edited } else { dump_file::read };
-        return read(BufReader::new(start.as_slice().chain(input)), path).with_context(name);
+        return read(start.as_slice().chain(input), path).with_context(name);
     }
 
     let path =
