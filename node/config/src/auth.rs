@@ -4,7 +4,6 @@
 //! in ZooKeeper, the keys `authProvider.N` enable schemes by the names of Java classes, and the
 //! users for SASL are in a JAAS file, Java's format for login settings.
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::path::Path;
 
 use machine::EntryFlags;
@@ -15,6 +14,7 @@ use super::host::HostEnvironment;
 use super::jaas;
 use super::java_flags::JavaFlags;
 use super::kerberos::{self, KerberosConfig};
+use super::secret::Secret;
 use super::settings::Settings;
 
 /// Authentication schemes, super users and required authentication.
@@ -64,16 +64,6 @@ pub struct SaslConfig {
     pub strip_host: bool,
     /// Whether `@REALM` is removed from user names.
     pub strip_realm: bool,
-}
-
-/// A password. Its `Debug` output hides the value.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub struct Secret(pub String);
-
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("(secret)")
-    }
 }
 
 /// Hash algorithm of the scheme `digest`.

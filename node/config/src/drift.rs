@@ -4,9 +4,10 @@ use std::path::Path;
 
 use proto::server_list::ServerList;
 
+use super::config::Config;
 use super::host::HostEnvironment;
+use super::properties;
 use super::settings::Settings;
-use super::{Config, properties};
 
 /// The beginnings of the keys that belong to one host, or that are secret.
 const OWN_PREFIXES: [&str; 5] =

@@ -1,4 +1,5 @@
 //! Describes why a configuration is invalid, and where.
+use std::io;
 use std::path::{Path, PathBuf};
 
 /// An invalid setting, with its location.
@@ -49,4 +50,8 @@ impl std::fmt::Display for SettingLocation {
             Self::Unspecified => Ok(()),
         }
     }
+}
+
+pub(super) fn read_error(file: &Path, error: &io::Error) -> ConfigError {
+    ConfigError::at(&SettingLocation::File(file.to_owned()), format!("cannot read the file ({error})"))
 }

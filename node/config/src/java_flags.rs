@@ -7,12 +7,12 @@ use std::collections::HashSet;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use super::error::{ConfigError, SettingLocation};
+use super::error::{ConfigError, SettingLocation, read_error};
 use super::host::HostEnvironment;
 use super::properties::{JAVA_VARIABLES, Property, parse_java_flag, parse_java_flags};
 use super::settings::{Note, NoteKind, Settings};
 use super::shell_file::{self, Statement, UNKNOWN, Variables};
-use super::{java_monitoring, keys, read_error};
+use super::{java_monitoring, keys};
 
 /// Scripts beside `zoo.cfg`, in the order in which they are read. The first one is Debian's.
 const SCRIPTS: [&str; 3] = ["environment", "zookeeper-env.sh", "java.env"];

@@ -1,10 +1,10 @@
 //! Combines the keys of a client port with the client address in the member's server line.
 use proto::server_line::is_wildcard;
 
+use super::ClientAddress;
 use super::error::ConfigError;
 use super::host::HostEnvironment;
 use super::settings::Settings;
-use super::{ClientAddress, ListenAddress};
 
 /// The keys of a port and its address.
 pub(super) type PortAndAddressKeys = [&'static str; 2];
@@ -57,4 +57,13 @@ pub(super) fn is_same_host(one: &str, other: &str, environment: &dyn HostEnviron
         let addresses = environment.resolve(one);
         environment.resolve(other).iter().any(|address| addresses.contains(address))
     }
+}
+
+/// An address to listen on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListenAddress {
+    /// A host name or IP address; `0.0.0.0` for all interfaces. IPv6 without brackets.
+    pub host: String,
+    /// The port; 0 selects any free port.
+    pub port: u16,
 }

@@ -10,9 +10,9 @@ use proto::MemberId;
 use proto::server_line::{ServerLine, is_wildcard};
 use proto::server_list::ServerList;
 
+use super::ClientTlsConfig;
 use super::host::HostEnvironment;
-use super::listen_address::is_same_host;
-use super::{ClientTlsConfig, ListenAddress};
+use super::listen_address::{ListenAddress, is_same_host};
 
 /// The server lines that a member with this `own` line and these client ports announces.
 pub(super) fn lines_to_publish(

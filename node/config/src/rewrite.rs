@@ -4,9 +4,9 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::Path;
 
-use super::error::{ConfigError, SettingLocation};
+use super::error::{ConfigError, SettingLocation, read_error};
 use super::java_flags::JavaFlags;
-use super::{HostEnvironment, keys, properties, read_error};
+use super::{HostEnvironment, keys, properties};
 
 /// Returns the text of a configuration file with changed values. `change` receives each key,
 /// without the prefix `zookeeper.`, and its value. It returns the new value, or `None` to remove

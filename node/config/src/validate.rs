@@ -13,25 +13,22 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use machine::EntryFlags;
-use proto::Code;
-use proto::limits;
 use proto::server_line::{ServerLine, with_brackets};
 use proto::server_list::ServerList;
+use proto::{Code, limits};
 use runtime::{ContainerCleanup, ElectionTimeouts, FeatureLevelConfig, LogRetention};
 
+use super::config::{AdminConfig, ClientLimits, Config, ConsoleAccess, EnsembleConfig, SessionConfig};
 use super::drift::shared_keys;
 use super::error::ConfigError;
 use super::host::HostEnvironment;
 use super::java_flags::JavaFlags;
-use super::listen_address::listen_address;
+use super::listen_address::{ListenAddress, listen_address};
 use super::members::{check_peer_type, member, servers};
 use super::published::lines_to_publish;
 use super::settings::Settings;
 use super::throttle::throttle;
-use super::{
-    AdminConfig, AdminSecurity, ClientLimits, Config, ConsoleAccess, EnsembleConfig, ListenAddress,
-    PeerSecurity, RolloutStage, SessionConfig, Whitelist, auth, memory, security, version,
-};
+use super::{AdminSecurity, PeerSecurity, RolloutStage, Whitelist, auth, memory, security, version};
 
 /// Default for the shortest time between two backups. ZooKeeper's documentation says five minutes,
 /// but its code treats the value as microseconds, which results in this interval.

@@ -11,14 +11,14 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use super::config::Config;
+use super::error::read_error;
 use super::java_flags::JavaFlags;
 use super::properties::{self, Property};
 use super::security::tls;
 use super::settings::{Note, Settings};
 use super::spelling::{LenientSetting, is_bare_flag, why_flag_is_ignored, why_line_is_ignored};
-use super::{
-    ClientAuth, Config, ConfigError, HostEnvironment, Secret, ServerLine, TlsConfig, jaas, keys, read_error,
-};
+use super::{ClientAuth, ConfigError, HostEnvironment, Secret, ServerLine, TlsConfig, jaas, keys};
 
 /// The configuration of a ZooKeeper server.
 #[derive(Debug)]

@@ -21,14 +21,14 @@ use anyhow::{Context as _, Result, ensure};
 use machine::{Machine, StateStats};
 use node_config::{Config, RolloutStage, ZooKeeperConfig};
 use proto::Zxid;
+use proto::password::zookeeper_password;
 use runtime::durable;
 use storage::offline::{self, LogPosition};
 use zookeeper_data::directory::DIRECTORY;
 use zookeeper_data::export::{self, write_snapshot};
-use proto::password::zookeeper_password;
 
-use super::Print;
 use super::control::{Control, ignore_missing};
+use super::process::Print;
 use super::record::Export;
 
 /// The directory with a retired member's snapshot, inside its migration directory.

@@ -7,7 +7,8 @@
 use std::path::Path;
 
 use super::variables::ContainerVariables;
-use crate::{Config, ConfigError, HostEnvironment, Note, NoteKind};
+use crate::config::Config;
+use crate::{ConfigError, HostEnvironment, Note, NoteKind};
 
 /// The variables in which other images expect the member id.
 const ID_VARIABLES: [&str; 5] = ["MY_ID", "MYID", "SERVER_ID", "ZK_ID", "ZOOKEEPER_ID"];

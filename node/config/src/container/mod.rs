@@ -25,9 +25,8 @@ use std::path::{Path, PathBuf};
 use variables::ContainerVariables;
 
 use super::java_flags::JavaFlags;
-use super::{
-    ConfigError, HostEnvironment, LoadedConfig, Note, NoteKind, ZooKeeperConfig, load_text, read_error,
-};
+use super::{ConfigError, HostEnvironment, LoadedConfig, Note, NoteKind, ZooKeeperConfig, load_text};
+use crate::error::read_error;
 
 /// Where other images read a mounted `zoo.cfg`.
 const OTHER_FILES: [&str; 2] = ["/opt/bitnami/zookeeper/conf/zoo.cfg", "/opt/zookeeper-3.4.13/conf/zoo.cfg"];

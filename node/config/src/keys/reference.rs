@@ -3,7 +3,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::KeySupport::{Converted, Ignored, Rejected, Supported, TrueRejected};
-use super::supported::{Row, TOPICS, Topic};
+use super::supported::TOPICS;
+use super::supported::topic::{Row, Topic};
 use super::unsupported;
 
 const HEAD: &str = "\

@@ -4,9 +4,9 @@ use std::time::Duration;
 use proto::limits::TLS_HANDSHAKES_MAX;
 
 use super::tls::{self, ClientAuth, TlsConfig};
-use crate::listen_address::listen_address;
+use crate::listen_address::{ListenAddress, listen_address};
 use crate::settings::Settings;
-use crate::{ClientAddress, ConfigError, HostEnvironment, ListenAddress};
+use crate::{ClientAddress, ConfigError, HostEnvironment};
 
 /// TLS for client connections.
 #[derive(Clone, Debug, PartialEq, Eq)]

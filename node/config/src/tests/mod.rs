@@ -1,7 +1,11 @@
 //! Tests which configuration or error results from the lines of a `zoo.cfg`.
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io;
 use std::path::Path;
+use std::time::Duration;
+
+use proto::Code;
 
 use super::*;
 

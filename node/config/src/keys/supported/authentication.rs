@@ -1,5 +1,5 @@
 //! Describes the keys for ACLs and for the authentication of clients.
-use super::{Topic, row};
+use super::topic::{Topic, row};
 
 /// Schemes, super users and required authentication.
 pub(super) const SCHEMES: Topic = Topic {

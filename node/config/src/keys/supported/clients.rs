@@ -1,5 +1,5 @@
 //! Describes the keys for client connections and for znodes.
-use super::{Topic, row};
+use super::topic::{Topic, row};
 
 /// The client port and its limits.
 pub(super) const CONNECTIONS: Topic = Topic {

@@ -1,5 +1,5 @@
 //! Describes the keys for the members, their timeouts and their storage.
-use super::{Topic, row};
+use super::topic::{Topic, row};
 
 /// Who belongs to the ensemble.
 pub(super) const MEMBERS: Topic = Topic {

@@ -9,6 +9,9 @@ mod ensemble;
 mod monitoring;
 mod throttling;
 mod tls;
+pub(super) mod topic;
+
+use topic::Topic;
 
 /// All topics, in the order of `docs/reference/keys.md`.
 pub(super) const TOPICS: &[Topic] = &[
@@ -28,29 +31,3 @@ pub(super) const TOPICS: &[Topic] = &[
     monitoring::METRICS,
     monitoring::AUDIT_LOG,
 ];
-
-/// A section of `docs/reference/keys.md`.
-#[cfg_attr(not(test), expect(dead_code, reason = "only the test that writes the page reads the texts"))]
-pub(super) struct Topic {
-    /// The heading. Other pages link to it.
-    pub(super) title: &'static str,
-    /// A paragraph before the table.
-    pub(super) introduction: Option<&'static str>,
-    /// The rows of the table.
-    pub(super) rows: &'static [Row],
-}
-
-/// The description of a key.
-#[cfg_attr(not(test), expect(dead_code, reason = "only the test that writes the page reads the texts"))]
-pub(super) struct Row {
-    /// The key, and its second spelling or its counterpart below `ssl.quorum`.
-    pub(super) names: &'static [&'static str],
-    /// The default, for documentation only. The code that reads the key sets the actual value.
-    pub(super) default: &'static str,
-    /// What the key does.
-    pub(super) meaning: &'static str,
-}
-
-const fn row(names: &'static [&'static str], default: &'static str, meaning: &'static str) -> Row {
-    Row { names, default, meaning }
-}

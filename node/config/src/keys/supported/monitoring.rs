@@ -1,5 +1,5 @@
 //! Describes the keys for the AdminServer, the metrics and the audit log.
-use super::{Topic, row};
+use super::topic::{Topic, row};
 
 /// The HTTP port for operators, and its protection.
 pub(super) const ADMIN_SERVER: Topic = Topic {

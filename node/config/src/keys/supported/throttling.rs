@@ -1,5 +1,5 @@
 //! Describes the keys that limit requests and new connections.
-use super::{Topic, row};
+use super::topic::{Topic, row};
 
 /// Limits on the requests of all clients together.
 pub(super) const REQUESTS: Topic = Topic {

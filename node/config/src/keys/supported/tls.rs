@@ -1,5 +1,5 @@
 //! Describes the keys for TLS, and for the authentication between members.
-use super::{Topic, row};
+use super::topic::{Topic, row};
 
 /// TLS on the client ports.
 pub(super) const CLIENTS: Topic = Topic {
