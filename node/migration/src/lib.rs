@@ -59,6 +59,7 @@ pub mod import;
 #[cfg(test)]
 mod model;
 mod old_servers;
+mod process;
 mod record;
 mod report;
 mod retirement;
@@ -67,10 +68,8 @@ mod seen_data;
 mod start;
 mod supervision;
 
+pub use process::Print;
 pub use report::{Report, Request};
 pub use seen_data::record_present_files;
 pub use start::{Prepared, Source, prepare};
 pub use supervision::Supervision;
-
-/// Shows a line to the operator.
-pub type Print = fn(&str);

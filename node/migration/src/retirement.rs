@@ -16,8 +16,8 @@ use proto::Zxid;
 
 use super::export;
 use super::old_servers::find_serving;
+use super::process::Process;
 use super::report::{Phase, Report, Request};
-use super::start::Process;
 
 /// How often to check for a request.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(50);

@@ -18,9 +18,9 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::control::Control;
 use super::follow::{self, OldEnsemble};
-use super::record::MigrationRecord;
+use super::process::{Print, Process};
 use super::report::{Phase, Report};
-use super::{Print, Supervision, export, import, retirement, seen_data};
+use super::{Supervision, export, import, retirement, seen_data};
 
 /// The ensemble that a member without data follows.
 #[derive(Clone, Copy, Debug)]
@@ -44,27 +44,6 @@ pub enum Prepared {
     Restart,
     /// It exits, because it has received SIGTERM.
     Stop,
-}
-
-/// The parts of a member's process that all its phases use.
-pub(super) struct Process<'a> {
-    pub(super) config: &'a Config,
-    /// The directory through which the process talks to the operator's commands.
-    pub(super) control: &'a Control,
-    pub(super) record: MigrationRecord,
-    pub(super) runtime: &'a Runtime,
-    pub(super) print: Print,
-    /// Whether the process has received SIGTERM.
-    pub(super) is_stopped: &'a dyn Fn() -> bool,
-}
-
-impl Process<'_> {
-    /// Changes the record. The change is durable on return.
-    pub(super) fn update(&mut self, change: impl FnOnce(&mut MigrationRecord)) -> Result<()> {
-        let before = self.record.clone();
-        change(&mut self.record);
-        if self.record == before { Ok(()) } else { self.control.save(&self.record) }
-    }
 }
 
 /// Prepares a member for its start.

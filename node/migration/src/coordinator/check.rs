@@ -11,7 +11,7 @@ use proto::server_line::is_wildcard;
 
 use super::overview::Overview;
 use crate::report::Report;
-use crate::review::{Finding, FindingKind};
+use crate::review::finding::{Finding, FindingKind};
 
 /// The findings for the whole ensemble, with the changes last. `are_clients_prepared` is the
 /// operator's assurance that clients will find members with new addresses.

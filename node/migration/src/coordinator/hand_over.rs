@@ -173,7 +173,9 @@ impl Coordinator {
                 }
                 Ok(InstallReply::DeletesTtlZnodes { zoo_cfg }) => {
                     replies.deletes_ttl_znodes = true;
-                    format!("ZooKeeper would delete the TTL znodes: add `extendedTypesEnabled=true` to {zoo_cfg}")
+                    format!(
+                        "ZooKeeper would delete the TTL znodes: add `extendedTypesEnabled=true` to {zoo_cfg}"
+                    )
                 }
                 Err(error) => format!("{error:#}"),
             };

@@ -34,10 +34,10 @@ use stop::{CommandOutcome, STOP_WAIT};
 use tokio::time::sleep;
 use verdict::{Serves, verdict};
 
-use super::Print;
 use super::agent::AgentCommand;
+use super::process::Print;
 use super::report::{Phase, Report, Request};
-use super::review::FindingKind;
+use super::review::finding::FindingKind;
 
 /// How long to wait for any member to change its phase before giving up with a verdict.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);

@@ -23,8 +23,8 @@ use storage::offline::{self, DataDirs};
 
 use self::own_files::OwnFiles;
 use self::service::Service;
-use super::Print;
 use super::control::{Control, ignore_missing};
+use super::process::Print;
 
 /// Finishes the member with this configuration. `zoo_cfg` is its file, if the operator names it.
 ///

@@ -11,7 +11,7 @@
 //! [supervisor](super::supervisor). To learn how current the mirror is, the supervisor sends
 //! *barriers*: once the leader has answered one, the mirror has everything that the leader had
 //! committed when the barrier was sent.
-use proto::MemberId;
+use proto::{MemberId, Zxid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -21,7 +21,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use node_config::{Config, ConfigError, ServerLine};
 use parking_lot::Mutex;
-use proto::Zxid;
 use runtime::log_limiter::LogLimiter;
 use tokio::runtime::Handle;
 use zookeeper_data::learner::{self, LeaderMessage, Learner};
@@ -31,10 +30,9 @@ use super::leader_link::{LeaderLink, PacketSender, is_closed_by_leader};
 use super::old_ensemble::{OldEnsemble, ServerLines};
 use super::proof::Event;
 use super::takeover_search::Sighting;
-use crate::Print;
+use crate::process::{Print, Process};
 use crate::record::OldServer;
 use crate::review::review_state;
-use crate::start::Process;
 
 /// Pause between two searches for the leader. It doubles with each failed handshake.
 const RETRY_DELAY: Duration = Duration::from_millis(200);

@@ -15,7 +15,8 @@ use tokio::net::lookup_host;
 use super::process_flags;
 use crate::old_servers::{ANSWER_WAIT, ServerState};
 use crate::record::OldServer;
-use crate::review::{Finding, FindingKind, review_files, review_settings, review_start};
+use crate::review::finding::{Finding, FindingKind};
+use crate::review::{review_files, review_settings, review_start};
 
 /// The releases whose formats and protocol are known.
 const KNOWN_VERSIONS: [&str; 6] = ["3.4.", "3.5.", "3.6.", "3.7.", "3.8.", "3.9."];

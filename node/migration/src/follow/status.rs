@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 use super::attempt::Attempt;
 use super::follower::Progress;
 use super::takeover_search::Sighting;
+use crate::process::Process;
 use crate::record::Consent;
 use crate::report::{Phase, Report};
 use crate::review::describe;
-use crate::start::Process;
 
 /// How often the report is refreshed within a phase, and how often it is printed.
 pub(super) const STATUS_INTERVAL: Duration = Duration::from_secs(1);

@@ -35,11 +35,12 @@ use super::proof::{Decision, Event};
 use super::status::{STATUS_INTERVAL, Status};
 use super::takeover_search::Sighting;
 use super::{inspection, takeover_search};
+use crate::process::Process;
 use crate::record::{Consent, MigrationRecord, Origin};
 use crate::report::{Phase, Report, Request};
-use crate::review::{FindingKind, describe, feature_level, review_state};
+use crate::review::finding::FindingKind;
+use crate::review::{describe, feature_level, review_state};
 use crate::seen_data;
-use crate::start::Process;
 
 /// Pause between two steps. An armed member also asks the leader this often whether the mirror is
 /// complete.

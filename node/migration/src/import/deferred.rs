@@ -34,7 +34,8 @@ use zookeeper_data::directory::ServerData;
 use zookeeper_data::later_writes::{ServerFiles, end_of_epoch};
 
 use super::Import;
-use crate::{Prepared, Print, seen_data};
+use crate::process::Print;
+use crate::{Prepared, seen_data};
 
 /// Pause between two rounds of queries.
 const PAUSE: Duration = Duration::from_millis(200);

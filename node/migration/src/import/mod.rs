@@ -26,11 +26,12 @@ use zookeeper_data::directory::{self, DIRECTORY, ServerData};
 
 use self::deferred::PendingImport;
 use super::old_servers::running_at;
+use super::process::Print;
 use super::review::{
     check_digest, describe, feature_level, review_files, review_settings, review_start, review_state,
     special_quorum_key,
 };
-use super::{Print, seen_data};
+use super::seen_data;
 
 /// How many records are written at a time.
 const RECORDS_PER_WRITE: usize = 10_000;

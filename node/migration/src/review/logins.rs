@@ -7,8 +7,9 @@ use std::collections::BTreeSet;
 
 use node_config::AuthConfig;
 
-use super::FindingKind::Change;
-use super::{Finding, Settings, advise_setting, is_on};
+use super::finding::FindingKind::Change;
+use super::finding::{Finding, advise_setting};
+use super::settings::{Settings, is_on};
 
 /// The authentication providers that Corral implements, without the suffix
 /// `AuthenticationProvider`.

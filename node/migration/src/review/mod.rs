@@ -11,8 +11,10 @@
 //! The end of the file has the other things that a live migration and an import share: two
 //! conditions that stop either ([`special_quorum_key`], [`check_digest`]), and two facts about the
 //! new ensemble ([`describe`], [`feature_level`]).
+pub(super) mod finding;
 mod logins;
 mod sasl;
+mod settings;
 mod start;
 mod tls;
 
@@ -21,77 +23,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
 use machine::{EntryFlags, FeatureLevel};
-use node_config::{Config, LenientSetting, RolloutStage, ZooKeeperConfig, is_true_for_zookeeper};
+use node_config::{Config, LenientSetting, RolloutStage, ZooKeeperConfig};
 use node_security::auth::TicketChecker;
-use serde::{Deserialize, Serialize};
 use zookeeper_data::convert::Requirements;
 use zookeeper_data::{Mirror, Verification};
 
+use finding::{Finding, FindingKind, advise_setting};
+use settings::{Settings, is_on, number};
 pub(super) use start::review_start;
-
-/// The settings of a ZooKeeper server, with keys that lack the prefix `zookeeper.`.
-type Settings<'a> = BTreeMap<&'a str, &'a str>;
 
 /// The highest value of `jute.maxbuffer` that a member honors.
 const FRAME_BYTES_MAX: u128 = proto::limits::PEER_MESSAGE_BYTES_MAX as u128 / 2;
 
 /// ZooKeeper's default for `jute.maxbuffer`.
 const DEFAULT_FRAME_BYTES: u128 = 0xf_ffff;
-
-/// Whether ZooKeeper reads this key as true.
-fn is_on(settings: &Settings, key: &str) -> bool {
-    settings.get(key).is_some_and(|value| is_true_for_zookeeper(key, value))
-}
-
-/// The value of a key as a decimal or hexadecimal number.
-fn number(settings: &Settings, key: &str) -> Option<u128> {
-    let text = settings.get(key)?;
-    match text.to_ascii_lowercase().strip_prefix("0x") {
-        Some(hex) => u128::from_str_radix(hex, 16).ok(),
-        None => text.parse().ok(),
-    }
-}
-
-/// A finding that tells the operator to set `key` to ZooKeeper's `value`. `consequence` is what
-/// happens otherwise.
-fn advise_setting(key: &str, value: &dyn std::fmt::Display, consequence: &str) -> Finding {
-    FindingKind::Change.with(format!("set `{key}={value}` as in ZooKeeper: {consequence}"))
-}
-
-/// One result of a review.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Finding {
-    pub(super) kind: FindingKind,
-    pub(super) text: String,
-}
-
-/// What a finding means for the switch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) enum FindingKind {
-    /// Information that the operator may want to compare with expectations.
-    Fact,
-    /// A difference that most applications do not notice.
-    Note,
-    /// The member will listen at none of ZooKeeper's client addresses, so clients may not find it.
-    /// The coordinator turns this into a `Change` if it holds for all members, and otherwise into a
-    /// `Note`. `--clients-prepared` drops it.
-    NewAddress,
-    /// Something to change before the switch. It blocks the switch, unless the operator forces it.
-    Change,
-}
-
-impl FindingKind {
-    /// A finding of this kind.
-    pub(super) fn with(self, text: impl Into<String>) -> Finding {
-        Finding { kind: self, text: text.into() }
-    }
-}
-
-impl Finding {
-    pub(super) fn is_warning(&self) -> bool {
-        self.kind != FindingKind::Fact
-    }
-}
 
 /// Reviews the tree and the sessions.
 ///

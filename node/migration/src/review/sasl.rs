@@ -10,8 +10,9 @@ use node_config::{
 };
 use node_security::auth::name_of_password_user;
 
-use super::FindingKind::{Change, Note};
-use super::{Finding, Settings, advise_setting, is_on};
+use super::finding::FindingKind::{Change, Note};
+use super::finding::{Finding, advise_setting};
+use super::settings::{Settings, is_on};
 
 /// Compares the SASL settings of a ZooKeeper server with those of a member.
 pub(super) fn review_sasl(old: &Settings, new: &Config) -> Vec<Finding> {

@@ -9,8 +9,8 @@ use std::net::TcpListener;
 use node_config::{Config, with_brackets};
 use node_server::server::Server;
 
-use super::Finding;
-use super::FindingKind::{Change, Note};
+use super::finding::Finding;
+use super::finding::FindingKind::{Change, Note};
 
 /// Opens the member's files and ports. The `old_ports` may be in use, because ZooKeeper frees them
 /// only at the switch.

@@ -6,8 +6,9 @@
 use node_config::{ClientAuth, ClientTlsConfig, KeyStoreConfig, Secret};
 use node_security::tls::review::{host_names, keeps_issuer, lost_anchors, weaknesses};
 
-use super::FindingKind::{Change, Note};
-use super::{Finding, Settings, advise_setting, is_on};
+use super::finding::FindingKind::{Change, Note};
+use super::finding::{Finding, advise_setting};
+use super::settings::{Settings, is_on};
 
 /// Finds what would break TLS clients. `host` is the host in the member's server line.
 pub(super) fn review_tls(old: &Settings, new: &ClientTlsConfig, host: &str) -> Vec<Finding> {
