@@ -15,41 +15,15 @@ use proto::{Attachment, Id, SessionId, ZnodePath, Zxid};
 use runtime::random::Hashing;
 use serde::{Deserialize, Serialize};
 
-use super::Moment;
 use super::archive::Archive;
+pub use super::author::Author;
+use super::moment::Moment;
 use super::ring::{ALLOCATION_BYTES, HeapSize, Ring};
 
 /// The bits of a [`Stamp`] that hold the author's number. The other 42 hold the time, which is
 /// enough until 2109.
 const AUTHOR_BITS: u32 = 22;
 const AUTHOR_MASK: u64 = (1 << AUTHOR_BITS) - 1;
-
-/// Who or what made a transaction.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Author {
-    /// A request of a client.
-    Client {
-        /// The session that wrote.
-        session: SessionId,
-        /// The client's address.
-        address: String,
-        /// The names under which the client has logged in.
-        users: String,
-    },
-    /// The end of a session, which deletes its ephemeral znodes.
-    SessionEnd {
-        /// The session that has ended.
-        session: SessionId,
-        /// The client's address.
-        address: String,
-        /// Whether the session has expired. Otherwise its client has closed it.
-        is_expiry: bool,
-    },
-    /// The leader, which deletes expired container and TTL znodes.
-    Cleanup,
-    /// The leader, which publishes the member list.
-    Reconfiguration,
-}
 
 /// A transaction that has changed a znode or its ACL.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,18 +6,16 @@
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::AddAssign;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicUsize;
 
 use machine::{Millis, WatchKind};
-use proto::limits::RECORDED_EVENTS_PER_CONNECTION_MAX;
 use proto::{Attachment, EventKind, SessionId, ZnodePath, Zxid};
 use serde::{Deserialize, Serialize};
 
-use super::Recorder;
 use super::ring::{ALLOCATION_BYTES, HeapSize, Ring};
 
 /// The record of a connection grows by this many events at a time.
-const EVENTS_PER_PERMIT: usize = 4;
+pub(super) const EVENTS_PER_PERMIT: usize = 4;
 
 /// A connection with a session, while it is open or after its end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -265,65 +263,11 @@ impl ConnectionRecords {
 
 /// Limits the events that all open connections keep together.
 #[derive(Debug)]
-pub(super) struct EventRingPermits(AtomicUsize);
+pub(super) struct EventRingPermits(pub(super) AtomicUsize);
 
 impl EventRingPermits {
     pub(super) const fn new(share: usize) -> Self {
         Self(AtomicUsize::new(3 * share / (EVENTS_PER_PERMIT * size_of::<SentEvent>())))
-    }
-}
-
-impl Recorder {
-    /// Adds an event to the record of an open connection.
-    pub fn event_encoded(&self, connection: &mut ConnectionRecord, event: SentEvent) {
-        let take_permit = || self.event_rings.0.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
-        connection.unsent_events += 1;
-
-        // A connection holds one permit for each started group of events. So if there are many
-        // connections, each keeps a few events.
-        let events = &mut connection.events;
-        let needs_permit = events.len().is_multiple_of(EVENTS_PER_PERMIT);
-        if needs_permit && events.len() < RECORDED_EVENTS_PER_CONNECTION_MAX && take_permit().is_ok() {
-            events.reserve_exact(EVENTS_PER_PERMIT);
-        } else if needs_permit {
-            let oldest = events.pop_front();
-            connection.dropped_until = connection.dropped_until.max(oldest.unwrap_or(event).zxid);
-            if oldest.is_none() {
-                return;
-            }
-        }
-        events.push_back(event);
-    }
-
-    /// Keeps the record of a connection after its end.
-    pub fn connection_ended(&self, connection: ConnectionRecord) {
-        self.event_rings.0.fetch_add(connection.events.len().div_ceil(EVENTS_PER_PERMIT), Relaxed);
-
-        let mut records = self.connections();
-        match connection.end.as_ref().map(|end| end.cause) {
-            Some(DisconnectCause::Session) => records.finished.push(connection),
-            _ => records.broken.push(connection),
-        }
-    }
-
-    /// Records a notice at the current time.
-    pub fn notice(&self, session: SessionId, kind: NoticeKind) {
-        self.connections().notices.push(Notice { time: runtime::wall(), session, kind });
-    }
-
-    /// Records a read that has set no watch, because its znode is missing or its ACL denies it.
-    pub fn watch_failed(&self, session: SessionId, path: &str, kind: WatchKind, is_denied: bool) {
-        if self.is_on
-            && let Ok(path) = ZnodePath::parse(path)
-        {
-            let failed = FailedWatch { time: runtime::wall(), session, path, kind, is_denied };
-            self.connections().failed_watches.push(failed);
-        }
-    }
-
-    /// Records a connection that got no session.
-    pub fn refused(&self, address: IpAddr, reason: String) {
-        self.connections().refused.push(RefusedConnection { time: runtime::wall(), address, reason });
     }
 }
 

@@ -6,22 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use machine::Millis;
 use proto::{MemberId, SessionId};
-use serde::{Deserialize, Serialize};
 
 use super::Recorder;
+use super::sessions::ExpiryDecision;
 
 /// An operator's request to end a session is applied within this many milliseconds or not at all,
 /// because the client may have moved in the meantime.
 const OPERATOR_DELAY_MAX: Millis = 10_000;
-
-/// The circumstances of an expiry.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ExpiryDecision {
-    /// The operator who asked for the expiry; `None` if the session timed out.
-    pub operator: Option<String>,
-    /// How many milliseconds the session's member had been unresponsive.
-    pub member_silent_for: Millis,
-}
 
 /// What a member tracks while it leads.
 #[derive(Debug, Default)]

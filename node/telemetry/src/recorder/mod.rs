@@ -19,34 +19,43 @@
 //! | [`series`]: one row of metrics per second, and events of the member | a timer | this member |
 //! | [`pauses`] of the process | a thread | this member |
 //!
-//! A [`session_report`] collects what all of these have about one session, and [`watchers`] and
-//! [`ended`] search them. [`Recorder::applied`] runs under the replica's write lock, so it only
-//! appends.
+//! [`session_search`] collects what all of these have about one session in a [`session_report`].
+//! [`watchers`] and [`ended`] search them too. [`Recorder::applied`] runs under the replica's write
+//! lock, so it only appends.
 
 pub mod archive;
+mod author;
 pub mod authors;
 pub mod connections;
 pub mod ended;
 pub(crate) mod leadership;
+mod moment;
 mod pauses;
 mod ring;
 pub mod saved;
 pub mod series;
 pub mod session_report;
+mod session_search;
 pub mod sessions;
 pub mod watchers;
 
+use std::net::IpAddr;
+use std::sync::atomic::Ordering::Relaxed;
+
 use archive::Archive;
 use authors::Authors;
-use connections::{ConnectionRecords, EventRingPermits};
+use connections::{
+    ConnectionRecord, ConnectionRecords, DisconnectCause, EVENTS_PER_PERMIT, EventRingPermits, FailedWatch,
+    Notice, NoticeKind, RefusedConnection, SentEvent,
+};
 use leadership::Leadership;
-use machine::{Applied, Command, Machine, Millis};
+use machine::{Applied, Command, Machine, Millis, WatchKind};
+pub use moment::Moment;
 use parking_lot::{Mutex, MutexGuard};
 use pauses::PauseDetector;
-use proto::Zxid;
-use proto::limits::ITEMS_PER_LOCK_MAX;
+use proto::limits::{ITEMS_PER_LOCK_MAX, RECORDED_EVENTS_PER_CONNECTION_MAX};
+use proto::{SessionId, ZnodePath};
 use ring::{HeapSize, Ring};
-use serde::{Deserialize, Serialize};
 use series::{MemberEvent, MemberEventKind, Series, StageTimes};
 use sessions::SessionRecords;
 
@@ -85,22 +94,6 @@ pub struct AppliedRecords {
     pub authors: Authors,
     /// What has happened to sessions and their watches.
     pub sessions: SessionRecords,
-}
-
-/// A position in the log: the last zxid, and the leader's time.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Moment {
-    /// The position among the transactions.
-    pub zxid: Zxid,
-    /// The wall time at that position.
-    pub time: Millis,
-}
-
-impl Moment {
-    /// The position of a state.
-    pub fn of(machine: &Machine) -> Self {
-        Self { zxid: machine.last_zxid(), time: machine.clock() }
-    }
 }
 
 impl Default for Recorder {
@@ -199,6 +192,58 @@ impl Recorder {
     /// The metrics and events of this member.
     pub fn series(&self) -> MutexGuard<'_, Series> {
         self.series.lock()
+    }
+
+    /// Adds an event to the record of an open connection.
+    pub fn event_encoded(&self, connection: &mut ConnectionRecord, event: SentEvent) {
+        let take_permit = || self.event_rings.0.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
+        connection.unsent_events += 1;
+
+        // A connection holds one permit for each started group of events. So if there are many
+        // connections, each keeps a few events.
+        let events = &mut connection.events;
+        let needs_permit = events.len().is_multiple_of(EVENTS_PER_PERMIT);
+        if needs_permit && events.len() < RECORDED_EVENTS_PER_CONNECTION_MAX && take_permit().is_ok() {
+            events.reserve_exact(EVENTS_PER_PERMIT);
+        } else if needs_permit {
+            let oldest = events.pop_front();
+            connection.dropped_until = connection.dropped_until.max(oldest.unwrap_or(event).zxid);
+            if oldest.is_none() {
+                return;
+            }
+        }
+        events.push_back(event);
+    }
+
+    /// Keeps the record of a connection after its end.
+    pub fn connection_ended(&self, connection: ConnectionRecord) {
+        self.event_rings.0.fetch_add(connection.events.len().div_ceil(EVENTS_PER_PERMIT), Relaxed);
+
+        let mut records = self.connections();
+        match connection.end.as_ref().map(|end| end.cause) {
+            Some(DisconnectCause::Session) => records.finished.push(connection),
+            _ => records.broken.push(connection),
+        }
+    }
+
+    /// Records a notice at the current time.
+    pub fn notice(&self, session: SessionId, kind: NoticeKind) {
+        self.connections().notices.push(Notice { time: runtime::wall(), session, kind });
+    }
+
+    /// Records a read that has set no watch, because its znode is missing or its ACL denies it.
+    pub fn watch_failed(&self, session: SessionId, path: &str, kind: WatchKind, is_denied: bool) {
+        if self.is_on
+            && let Ok(path) = ZnodePath::parse(path)
+        {
+            let failed = FailedWatch { time: runtime::wall(), session, path, kind, is_denied };
+            self.connections().failed_watches.push(failed);
+        }
+    }
+
+    /// Records a connection that got no session.
+    pub fn refused(&self, address: IpAddr, reason: String) {
+        self.connections().refused.push(RefusedConnection { time: runtime::wall(), address, reason });
     }
 }
 

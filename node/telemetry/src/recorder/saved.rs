@@ -18,14 +18,16 @@ use proto::limits::SESSION_REPORT_RECORDS_MAX;
 use proto::{ClusterId, MemberId, Zxid};
 use serde::{Deserialize, Serialize};
 
-use super::authors::{Author, Stamp};
+use super::Recorder;
+use super::author::Author;
+use super::authors::Stamp;
 use super::connections::{
     ConnectionRecord, FailedWatch, Notice, RefusedConnection, SampledRead, SessionLoad,
 };
+use super::moment::Moment;
 use super::ring::SavedRing;
 use super::series::{MemberEvent, Second};
 use super::sessions::{SessionEvent, WatchRequest};
-use super::{Moment, Recorder};
 
 /// A record takes at most this many times as much space in the file as in memory.
 const EXPANSION_MAX: u64 = 4;

@@ -3,13 +3,12 @@
 //! Every member derives these records from the commands that it applies. A session *attaches* to a
 //! connection when it is opened, and at each reconnect. Its *attachment* numbers these connections,
 //! from 1.
-use machine::{Action, Applied, Command, ConnectionId, EndedSession, Outcome, WatchKind};
+use machine::{Action, Applied, Command, ConnectionId, EndedSession, Millis, Outcome, WatchKind};
 use proto::limits::ENDED_SESSION_PATHS_MAX;
 use proto::{Attachment, MemberId, SessionId, ZnodePath, Zxid};
 use serde::{Deserialize, Serialize};
 
-use super::Moment;
-use super::leadership::ExpiryDecision;
+use super::moment::Moment;
 use super::ring::{ALLOCATION_BYTES, HeapSize, Ring};
 
 /// One step in the life of a session.
@@ -286,4 +285,13 @@ impl HeapSize for WatchRequest {
     fn heap_bytes(&self) -> usize {
         ALLOCATION_BYTES + self.path.len()
     }
+}
+
+/// The circumstances of an expiry.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExpiryDecision {
+    /// The operator who asked for the expiry; `None` if the session timed out.
+    pub operator: Option<String>,
+    /// How many milliseconds the session's member had been unresponsive.
+    pub member_silent_for: Millis,
 }

@@ -17,8 +17,8 @@ use proto::{SessionId, ZnodePath};
 use runtime::random::Hashing;
 
 use super::record::{Groups, RareChange, Record, SOURCE_DEPTH, groups_of_change};
-use crate::recorder::Moment;
-use crate::recorder::authors::Author;
+use crate::recorder::author::Author;
+use crate::recorder::moment::Moment;
 use crate::recorder::ring::{ALLOCATION_BYTES, HeapSize};
 use crate::recorder::series::MemberEvent;
 use crate::recorder::sessions::SessionEvent;

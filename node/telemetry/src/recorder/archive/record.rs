@@ -14,8 +14,8 @@ use machine::Millis;
 use proto::{SessionId, ZnodePath};
 use serde::{Deserialize, Serialize};
 
-use crate::recorder::Moment;
-use crate::recorder::authors::Author;
+use crate::recorder::author::Author;
+use crate::recorder::moment::Moment;
 use crate::recorder::series::MemberEvent;
 use crate::recorder::session_report::SessionReport;
 use crate::recorder::sessions::SessionEvent;

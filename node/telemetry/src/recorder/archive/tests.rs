@@ -7,8 +7,8 @@ use proto::{MemberId, SessionId, ZnodePath, Zxid};
 
 use super::file::ArchiveFile;
 use super::*;
-use crate::recorder::Moment;
-use crate::recorder::authors::Author;
+use crate::recorder::author::Author;
+use crate::recorder::moment::Moment;
 use crate::recorder::series::{MemberEvent, MemberEventKind};
 
 const SHARE: usize = 32 << 10;
