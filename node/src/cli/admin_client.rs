@@ -11,8 +11,6 @@ use hyper::client::conn::http1;
 use hyper::http::request::Builder;
 use hyper::{HeaderMap, Request, Response, header};
 use hyper_util::rt::TokioIo;
-use node_config::{Config, KeyStoreConfig, Secret, TlsConfig};
-use node_security::tls::Connector;
 use node_server::admin::AdminToken;
 use serde_json::Value;
 use tokio::net::TcpStream;
@@ -20,13 +18,10 @@ use tokio::time::timeout;
 use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either;
 
-use super::defaults;
-use super::own_address::own_config;
+use super::address::HTTPS;
 use super::reason::Reason;
 use super::servers::addresses_of;
-
-/// The prefix of an address that needs TLS.
-pub(super) const HTTPS: &str = "https://";
+use super::stream::start_tls;
 
 const CONNECT_WAIT: Duration = Duration::from_secs(5);
 
@@ -171,81 +166,6 @@ impl<'a> Connection<'a> {
 
         let request = request.header(header::HOST, self.authority).body(Empty::<Bytes>::new())?;
         let response = sender.send_request(request).await;
-        response.context("no HTTP response: this may be ZooKeeper, an older Corral, or a port with TLS")
-    }
-}
-
-/// Performs a TLS handshake with the stores named in the [`defaults`]. Falls back to the stores of
-/// this host's member, which `own_stores` selects from its configuration.
-pub(super) async fn start_tls(
-    stream: TcpStream,
-    address: &str,
-    own_stores: fn(Config) -> Option<TlsConfig>,
-) -> anyhow::Result<TlsStream<TcpStream>> {
-    let host = host_to_verify(address, stream.peer_addr()?);
-    load_connector(own_stores)?.connect(stream, host).await.context("TLS handshake failed")
-}
-
-/// Reads the stores for [`start_tls`].
-pub(super) fn load_connector(own_stores: fn(Config) -> Option<TlsConfig>) -> anyhow::Result<Connector> {
-    let store = |name| {
-        let password = Secret(defaults::get(&format!("{name}_PASSWORD")).unwrap_or_default());
-        Some(KeyStoreConfig {
-            file: defaults::get(name).filter(|file| !file.is_empty())?.into(),
-            password,
-            password_file: None,
-        })
-    };
-
-    let (trusted, identity) = match (store("CORRAL_TRUST_STORE"), store("CORRAL_KEY_STORE")) {
-        (Some(trusted), identity) => (trusted, identity),
-        (None, identity) => {
-            let own = own_config().and_then(own_stores);
-            let own = own.context("TLS needs CORRAL_TRUST_STORE, a file with the trusted certificates")?;
-            (own.trust_store.unwrap_or_else(|| own.key_store.clone()), identity.or(Some(own.key_store)))
-        }
-    };
-
-    Connector::load(&trusted, identity.as_ref())
-}
-
-/// The host of `address`, which the certificate of `peer` must name. There is none on loopback:
-/// certificates rarely name that address, and no other host can answer there.
-pub(super) fn host_to_verify(address: &str, peer: SocketAddr) -> Option<&str> {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
-    (!peer.ip().to_canonical().is_loopback()).then_some(host)
-}
-
-/// Appends the AdminServer's default port 8080 to an address without a port.
-pub(super) fn with_admin_port(address: &str) -> String {
-    if let Some(rest) = address.strip_prefix(HTTPS) {
-        return format!("{HTTPS}{}", with_admin_port(rest));
-    }
-
-    let address = address.trim_start_matches("http://").trim_end_matches('/');
-    let is_bare_v6 = address.parse::<std::net::Ipv6Addr>().is_ok();
-    let lacks_port = address.ends_with(']') || !address.contains(':');
-    match (is_bare_v6, lacks_port) {
-        (true, _) => format!("[{address}]:8080"),
-        (false, true) => format!("{address}:8080"),
-        (false, false) => address.to_owned(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn port_is_optional() {
-        for (given, expected) in [
-            ("https://zoo1/", "https://zoo1:8080"),
-            ("zoo1", "zoo1:8080"),
-            ("zoo1:99", "zoo1:99"),
-            ("::1", "[::1]:8080"),
-            ("[::1]:99", "[::1]:99"),
-        ] {
-            assert_eq!(with_admin_port(given), expected);
-        }
+        response.context("no HTTP response: this may be ZooKeeper, or a port with TLS")
     }
 }

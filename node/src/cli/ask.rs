@@ -23,11 +23,12 @@ use proto::{Code, Op};
 use tokio::time::timeout;
 
 use super::admin_client::{LOGIN_ADVICE, ask, authorization};
-use super::output::{print, print_error_of, print_failure, print_or_exit};
+use super::admin_discovery::first_admin_server;
+use super::async_runtime::small_runtime;
+use super::output::{EXIT_FAILURE, EXIT_USAGE, print, print_error_of, print_failure, print_or_exit};
 use super::reason::{Reason, rejection};
-use super::servers::{ConnectString, chroot, first_admin_server, named};
+use super::servers::{ConnectString, chroot, named};
 use super::session::{LoginOptions, Servers};
-use super::{EXIT_FAILURE, EXIT_USAGE, small_runtime};
 
 /// Exit code of `status` if the ensemble serves, but something is wrong.
 const EXIT_DEGRADED: u8 = 3;
@@ -179,18 +180,13 @@ pub(super) enum Question {
 
 /// Runs the query and prints the answer.
 pub(super) fn run(command: &AskCommand) -> ExitCode {
-    let runtime = match small_runtime() {
-        Ok(runtime) => runtime,
-        Err(code) => return code,
-    };
-
     let (options, target) = target(command);
     let redraws = matches!(command, AskCommand::Top { once: false, .. })
         && !options.json
         && std::io::stdout().is_terminal();
 
     loop {
-        match runtime.block_on(request_with_any_right(options, &target)) {
+        match small_runtime().block_on(request_with_any_right(options, &target)) {
             Ok(Reply { status: 200, text, .. }) if redraws => {
                 // Clear the terminal first.
                 print_or_exit(format_args!("\x1b[H\x1b[2J{text}"));

@@ -8,14 +8,13 @@ use bench::{BenchOptions, Servers};
 use clap::Args;
 use futures_util::FutureExt as _;
 
-use super::admin_client::{host_to_verify, load_connector};
-use super::four_letter::with_client_port;
+use super::address::with_client_port;
 use super::login::{credentials, log_in};
-use super::output::{print, print_error};
+use super::output::{EXIT_FAILURE, EXIT_USAGE, print, print_error};
 use super::serve::raise_file_limit;
 use super::servers::{ConnectString, is_tls_default, named};
 use super::session::LoginOptions;
-use super::{EXIT_FAILURE, EXIT_USAGE};
+use super::stream::{host_to_verify, load_connector};
 
 /// Where to generate which load.
 #[derive(Debug, Args)]

@@ -15,11 +15,11 @@ use storage::offline::{self, ComparedMember, Comparison, DataDirs, MemberData, S
 use tokio::time::timeout;
 
 use super::admin_client::{authorization, get, read_json};
+use super::admin_discovery::first_admin_server;
+use super::async_runtime::small_runtime;
 use super::load_config::load_config;
-use super::output::{print, print_error_of, print_failure};
+use super::output::{EXIT_FAILURE, EXIT_USAGE, print, print_error_of, print_failure};
 use super::reason::Reason;
-use super::servers::first_admin_server;
-use super::{EXIT_FAILURE, EXIT_USAGE, small_runtime};
 
 /// Exit code if some members could not be compared.
 const EXIT_UNKNOWN: u8 = 3;
@@ -79,11 +79,7 @@ enum DigestResult {
 pub(super) fn run(options: &DigestOptions) -> ExitCode {
     let mut lines = Vec::new();
     let outcome = if options.members.is_empty() {
-        let runtime = match small_runtime() {
-            Ok(runtime) => runtime,
-            Err(code) => return code,
-        };
-        runtime
+        small_runtime()
             .block_on(request_digests(options))
             .and_then(|answer| Ok((answer["members"].clone(), describe_running(&answer, &mut lines)?)))
     } else {

@@ -6,11 +6,12 @@ use std::time::Duration;
 use node_remote::{exchange_word, send_word};
 use tokio::time::timeout;
 
-use super::output::{print, print_error};
+use super::address::with_client_port;
+use super::async_runtime::small_runtime;
+use super::output::{EXIT_FAILURE, EXIT_USAGE, print, print_error};
 use super::own_address::OwnAddress;
 use super::servers::{is_tls_default, one_member};
-use super::session::open_stream;
-use super::{EXIT_FAILURE, EXIT_USAGE, small_runtime};
+use super::stream::open_stream;
 
 /// How long to wait for the answer.
 const ANSWER_WAIT: Duration = Duration::from_secs(5);
@@ -56,11 +57,7 @@ pub(super) fn run(word: &str, address: Option<String>, uses_tls: bool) -> ExitCo
         return ExitCode::from(EXIT_USAGE);
     }
 
-    let runtime = match small_runtime() {
-        Ok(runtime) => runtime,
-        Err(code) => return code,
-    };
-    match runtime.block_on(port.send(word, ANSWER_WAIT)) {
+    match small_runtime().block_on(port.send(word, ANSWER_WAIT)) {
         Ok(answer) if answer.is_empty() => {
             print_error(format_args!("{address} closed the connection: it does not know the word `{word}`"));
             ExitCode::from(EXIT_FAILURE)
@@ -76,35 +73,6 @@ pub(super) fn run(word: &str, address: Option<String>, uses_tls: bool) -> ExitCo
         Err(error) => {
             print_error(format_args!("{address}: {error}"));
             ExitCode::from(EXIT_FAILURE)
-        }
-    }
-}
-
-/// Appends ZooKeeper's default port 2181 to an address without a port.
-pub(super) fn with_client_port(address: &str) -> String {
-    let is_bare_v6 = address.parse::<std::net::Ipv6Addr>().is_ok();
-    let lacks_port = address.ends_with(']') || !address.contains(':');
-    match (is_bare_v6, lacks_port) {
-        (true, _) => format!("[{address}]:2181"),
-        (false, true) => format!("{address}:2181"),
-        (false, false) => address.to_owned(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn port_is_optional() {
-        for (given, expected) in [
-            ("zoo1", "zoo1:2181"),
-            ("zoo1:99", "zoo1:99"),
-            ("::1", "[::1]:2181"),
-            ("[::1]", "[::1]:2181"),
-            ("[::1]:99", "[::1]:99"),
-        ] {
-            assert_eq!(with_client_port(given), expected);
         }
     }
 }

@@ -15,11 +15,11 @@ use std::net::TcpStream;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use super::async_runtime::small_runtime;
 use super::four_letter::WordPort;
-use super::output::{print, print_error};
+use super::output::{EXIT_FAILURE, EXIT_USAGE, print, print_error};
 use super::own_address::{OwnAddress, own_config_error};
 use super::servers::{ConnectString, is_tls_default, one_member};
-use super::{EXIT_FAILURE, EXIT_USAGE, small_runtime};
 
 /// How long to wait for one answer. Health checks have short timeouts.
 const ANSWER_WAIT: Duration = Duration::from_secs(1);
@@ -80,10 +80,7 @@ pub(super) fn run(servers: Option<&str>, in_sync: Option<Members>, uses_tls: boo
         return ExitCode::from(EXIT_USAGE);
     }
 
-    let runtime = match small_runtime() {
-        Ok(runtime) => runtime,
-        Err(code) => return code,
-    };
+    let runtime = small_runtime();
 
     let mut code = ExitCode::SUCCESS;
     for address in &addresses {
@@ -183,10 +180,10 @@ async fn check_in_sync(port: WordPort<'_>, members: Members) -> Result<String, S
 /// only for servers. A timeout is not a refusal, or a frozen member would be reported as running.
 fn refuses_own_certificate(address: &str) -> bool {
     let answer = WordPort { address, uses_tls: true }.send("ruok", ANSWER_WAIT);
-    small_runtime().is_ok_and(|runtime| match runtime.block_on(answer) {
+    match small_runtime().block_on(answer) {
         Ok(answer) => answer.is_empty(),
         Err(error) => error.kind() != ErrorKind::TimedOut,
-    })
+    }
 }
 
 /// Checks a member that has only a TLS port, without a client certificate.

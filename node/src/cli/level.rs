@@ -11,9 +11,10 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use super::admin_client::{authorization, get, post, read_json};
-use super::output::{print, print_failure};
-use super::servers::{check_not_empty, first_admin_server};
-use super::{EXIT_FAILURE, small_runtime};
+use super::admin_discovery::first_admin_server;
+use super::async_runtime::small_runtime;
+use super::output::{EXIT_FAILURE, print, print_failure};
+use super::servers::check_not_empty;
 
 /// How long to wait for an answer: slightly longer than the members' own timeout.
 const ANSWER_WAIT: Duration = Duration::from_secs(12);
@@ -63,12 +64,7 @@ enum LevelCommand {
 
 /// Prints the levels. Fails if a raise was requested but did not happen.
 pub(super) fn run(options: &LevelOptions) -> ExitCode {
-    let runtime = match small_runtime() {
-        Ok(runtime) => runtime,
-        Err(code) => return code,
-    };
-
-    match runtime.block_on(request(options)).and_then(|answer| print_levels(&answer, options.json)) {
+    match small_runtime().block_on(request(options)).and_then(|answer| print_levels(&answer, options.json)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             print_failure(&error);

@@ -6,8 +6,7 @@ use clap::Command;
 use clap_complete::Shell;
 use node_config::version;
 
-use super::EXIT_FAILURE;
-use super::output::{print, print_error};
+use super::output::{EXIT_FAILURE, print, print_error};
 
 /// Prints the completion script for a shell.
 pub(super) fn print_completions(mut command: Command, shell: Shell) -> ExitCode {

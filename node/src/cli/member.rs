@@ -1,7 +1,7 @@
 //! Implements `corral member`, which lists and changes the members of a running ensemble.
 //!
 //! It acts as a ZooKeeper client: it reads `/zookeeper/config` and sends `reconfig` requests.
-use proto::MemberId;
+use proto::{Code, MemberId, Op};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -11,14 +11,13 @@ use node_remote::explain_error;
 use proto::jute::reply;
 use proto::server_line::ServerLine;
 use proto::server_list::ServerList;
-use proto::{Code, Op};
 use serde_json::{Value, json};
 
-use super::output::{print, print_error_of, print_failure};
+use super::async_runtime::small_runtime;
+use super::output::{EXIT_FAILURE, EXIT_USAGE, print, print_error_of, print_failure};
 use super::reason::Reason;
 use super::servers::{ConnectString, check_not_empty};
 use super::session::{LoginOptions, Servers, Session};
-use super::{EXIT_FAILURE, EXIT_USAGE, small_runtime};
 
 /// How long to wait for an answer. A reconfiguration waits until new members are in sync.
 const ANSWER_WAIT: Duration = Duration::from_secs(60);
@@ -108,12 +107,7 @@ pub(super) fn run(options: &MemberOptions) -> ExitCode {
         }
     };
 
-    let runtime = match small_runtime() {
-        Ok(runtime) => runtime,
-        Err(code) => return code,
-    };
-
-    let result = runtime.block_on(async {
+    let result = small_runtime().block_on(async {
         if !matches!(options.command, MemberCommand::List) {
             check_not_empty(options.server.as_deref())?;
         }

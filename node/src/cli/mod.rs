@@ -14,12 +14,15 @@
 //! | a member's files (`storage::offline`) | `restore`, [`recover`], [`inspect`], [`digest`] |
 //! | ZooKeeper's files and peer protocol ([`migration`]) | `import`, `export`, `migrate` |
 //!
-//! [`servers`] finds the members, using the user's [`defaults`]. Results go to standard output and
-//! errors to standard error ([`output`]), and each error has a [`reason`]. A new command must be
-//! added to a group in [`help`].
+//! [`servers`] finds the members, using the user's [`defaults`], and [`admin_discovery`] their
+//! AdminServers. Results go to standard output and errors to standard error ([`output`]), and each
+//! error has a [`reason`]. A new command must be added to a group in [`help`].
 
+mod address;
 mod admin_client;
+mod admin_discovery;
 mod ask;
+mod async_runtime;
 mod backup;
 mod bench;
 mod container;
@@ -49,6 +52,7 @@ mod serve;
 mod server_lines;
 mod servers;
 mod session;
+mod stream;
 mod znode;
 
 use std::path::PathBuf;
@@ -59,14 +63,8 @@ use container::user::ImageUser;
 use ensemble::EnsembleOptions;
 use member::MemberOptions;
 use node_config::version;
-use output::print_error;
+use output::EXIT_USAGE;
 use reason::Reason;
-
-/// The exit code for a failure that changing the configuration or command line would not fix.
-const EXIT_FAILURE: u8 = 1;
-
-/// The exit code for an invalid configuration or command line. clap uses the same code.
-const EXIT_USAGE: u8 = 2;
 
 /// A replicated server for clients of Apache ZooKeeper
 #[derive(Debug, Parser)]
@@ -330,14 +328,6 @@ fn long_version() -> String {
     // Benchmarks record this text, so a debug build must not be mistaken for a release.
     let build = if cfg!(debug_assertions) { "; debug build" } else { "" };
     format!("{} (for clients: ZooKeeper {}{build})", version::corral(), version::short())
-}
-
-/// A single-threaded runtime for commands that only wait for sockets and child processes.
-fn small_runtime() -> Result<tokio::runtime::Runtime, ExitCode> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| {
-        print_error(format_args!("cannot start the async runtime: {error}"));
-        ExitCode::from(EXIT_FAILURE)
-    })
 }
 
 #[cfg(test)]

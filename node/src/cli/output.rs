@@ -18,7 +18,6 @@ use rustix::io::retry_on_intr;
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
-use super::EXIT_FAILURE;
 use super::reason::Reason;
 
 /// The first error of standard output, other than a closed pipe.
@@ -125,3 +124,9 @@ pub(super) fn progress(work: &'static str, total: Option<u64>) -> ProgressBar {
     let style = ProgressStyle::with_template(template).expect("the template is valid").progress_chars("=> ");
     total.map_or_else(ProgressBar::no_length, ProgressBar::new).with_style(style).with_message(work)
 }
+
+/// The exit code for a failure that changing the configuration or command line would not fix.
+pub(super) const EXIT_FAILURE: u8 = 1;
+
+/// The exit code for an invalid configuration or command line. clap uses the same code.
+pub(super) const EXIT_USAGE: u8 = 2;

@@ -3,18 +3,16 @@
 //! A repair renames the member's directories (it *moves them aside*), so that the member receives
 //! the data from its peers at its next start. The *survivor* is the member whose data is kept when
 //! a majority is lost for good. [`offline`] does the work, and this file prints the results.
-use proto::MemberId;
+use proto::{ClusterId, MemberId};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
-use proto::ClusterId;
 use storage::offline::{self, NewEnsemble, Recovered, Survivor};
 
 use super::container::advice;
 use super::load_config::load_config;
-use super::output::{print, print_error};
-use super::{EXIT_FAILURE, EXIT_USAGE};
+use super::output::{EXIT_FAILURE, EXIT_USAGE, print, print_error};
 
 /// Options of `corral recover`.
 #[derive(Debug, Args)]

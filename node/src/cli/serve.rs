@@ -26,9 +26,9 @@ use super::data_dir::{PidFile, check_writable};
 use super::last_data_dir::LastDataDir;
 use super::load_config::load_config;
 use super::migration::exit_code;
-use super::output::{flush_log, print, print_error};
+use super::output::{EXIT_FAILURE, EXIT_USAGE, flush_log, print, print_error};
 use super::own_address::is_installed;
-use super::{EXIT_FAILURE, EXIT_USAGE, container, dynamic_file, server_lines};
+use super::{container, dynamic_file, server_lines};
 use crate::logging;
 
 /// The time limit for a graceful shutdown. Exiting after it is safe, because all acknowledged

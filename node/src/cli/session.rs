@@ -9,15 +9,12 @@ use clap::Args;
 use node_remote::{RemoteConnection, SESSION_TIMEOUT, new_session};
 use proto::Op;
 use proto::request::ConnectRequest;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_rustls::client::TlsStream;
-use tokio_util::either::Either;
 
-use super::admin_client::start_tls;
 use super::login::{credentials, log_in};
 use super::reason::{Reason, rejection};
 use super::servers::{ConnectString, no_answer};
+use super::stream::{Stream, open_stream};
 
 /// How long to wait for one server to open a session.
 const CONNECT_WAIT: Duration = Duration::from_secs(5);
@@ -28,7 +25,6 @@ const FRAME_BYTES_DEFAULT: usize = (1 << 20) - 9;
 /// How long to wait for the server to confirm that a session is closed.
 const CLOSE_WAIT: Duration = Duration::from_secs(1);
 
-type Stream = Either<TcpStream, TlsStream<TcpStream>>;
 type Connection = RemoteConnection<Stream>;
 
 /// How to log in at a client port.
@@ -41,16 +37,6 @@ pub(super) struct LoginOptions {
     /// Use TLS, with the stores in $CORRAL_TRUST_STORE and $CORRAL_KEY_STORE [default: $CORRAL_TLS]
     #[arg(long, global = true)]
     pub(super) tls: bool,
-}
-
-/// Connects to a client port.
-pub(super) async fn open_stream(address: &str, uses_tls: bool) -> Result<Stream> {
-    let stream = TcpStream::connect(address).await?;
-    stream.set_nodelay(true)?;
-    Ok(match uses_tls {
-        true => Either::Right(start_tls(stream, address, |own| own.tls.map(|clients| clients.tls)).await?),
-        false => Either::Left(stream),
-    })
 }
 
 /// The servers of a connect string, and how to log in there.

@@ -24,9 +24,9 @@ use tokio::time::{sleep, timeout};
 
 use super::BackupOptions;
 use crate::cli::admin_client::{LOGIN_ADVICE, authorization, get, read_json};
+use crate::cli::admin_discovery::first_admin_server;
 use crate::cli::output::print_error;
 use crate::cli::scratch::{path_of, scratch_file};
-use crate::cli::servers::first_admin_server;
 
 /// How long to wait for a leader. An election takes less, even between distant members.
 const ELECTION_WAIT: Duration = Duration::from_secs(10);

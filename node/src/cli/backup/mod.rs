@@ -1,4 +1,5 @@
 //! Saves backups of a running ensemble, and restores members from them.
+mod description;
 mod directory;
 mod download;
 mod restore;
@@ -10,11 +11,11 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
+use description::{describe, print_backup};
 pub(super) use restore::{RestoreOptions, restore};
-use storage::offline::BackupDescription;
 
-use super::output::{print, print_error, print_note};
-use super::{EXIT_FAILURE, small_runtime};
+use super::async_runtime::small_runtime;
+use super::output::{EXIT_FAILURE, print_error, print_note};
 
 /// Options of `corral backup`.
 #[derive(Debug, Args)]
@@ -66,10 +67,7 @@ pub(super) struct BackupOptions {
 
 /// Saves one backup or follows a schedule, and prints a summary of each.
 pub(super) fn backup(options: &BackupOptions) -> ExitCode {
-    let runtime = match small_runtime() {
-        Ok(runtime) => runtime,
-        Err(code) => return code,
-    };
+    let runtime = small_runtime();
 
     let is_streamed = options.path.as_os_str() == "-";
     let saved = match (options.every, options.keep) {
@@ -96,24 +94,4 @@ pub(super) fn backup(options: &BackupOptions) -> ExitCode {
             ExitCode::from(EXIT_FAILURE)
         }
     }
-}
-
-fn print_backup(backup: &BackupDescription) {
-    describe(backup, |line| print(line));
-}
-
-fn describe(backup: &BackupDescription, print: fn(std::fmt::Arguments<'_>)) {
-    let BackupDescription { cluster, member, time, position, zxid, digest, znodes, stale } = backup;
-    let ensemble = cluster.map_or_else(|| "unknown".to_owned(), |cluster| cluster.to_string());
-    print(format_args!("backup      ensemble {ensemble}, saved by member {member} on {}", date(*time)));
-    print(format_args!("contains    {znodes} znodes, up to {position}, zxid {zxid}"));
-    print(format_args!("digest      {digest:016x}, verified"));
-    if *stale {
-        print(format_args!("STALE       saved without a leader: acknowledged writes may be missing"));
-    }
-}
-
-fn date(time_ms: i64) -> String {
-    let time = u64::try_from(time_ms).unwrap_or_default();
-    httpdate::fmt_http_date(std::time::UNIX_EPOCH + Duration::from_millis(time))
 }

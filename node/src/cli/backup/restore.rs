@@ -8,10 +8,10 @@ use std::process::ExitCode;
 use clap::Args;
 use storage::offline::{self, Restored};
 
-use super::print_backup;
+use super::description::print_backup;
 use crate::cli::load_config::load_config;
-use crate::cli::output::{print, print_error};
-use crate::cli::{EXIT_FAILURE, EXIT_USAGE, scratch};
+use crate::cli::output::{EXIT_FAILURE, EXIT_USAGE, print, print_error};
+use crate::cli::scratch;
 
 /// Options of `corral restore`.
 #[derive(Debug, Args)]

@@ -8,8 +8,9 @@ use storage::offline::ensemble_of_backup;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
+use super::description::print_backup;
 use super::directory::{BackupDirectory, surplus};
-use super::{BackupOptions, download, print_backup};
+use super::{BackupOptions, download};
 use crate::cli::output::{print, print_error};
 
 /// The longest wait before a failed backup is retried.

@@ -12,8 +12,8 @@ use node_remote::send_word;
 use process::{MemberProcess, ProcessEnd};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::output::{print, print_error};
-use super::{EXIT_FAILURE, EXIT_USAGE, small_runtime};
+use super::async_runtime::small_runtime;
+use super::output::{EXIT_FAILURE, EXIT_USAGE, print, print_error};
 
 /// How often to look for the leader: frequently until there is one, and less often afterwards.
 const STARTUP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -37,12 +37,7 @@ pub(super) fn run(options: &EnsembleOptions) -> ExitCode {
             return ExitCode::from(EXIT_USAGE);
         }
     };
-    let runtime = match small_runtime() {
-        Ok(runtime) => runtime,
-        Err(code) => return code,
-    };
-
-    runtime.block_on(async {
+    small_runtime().block_on(async {
         let (Ok(terminate), Ok(interrupt)) =
             (signal(SignalKind::terminate()), signal(SignalKind::interrupt()))
         else {

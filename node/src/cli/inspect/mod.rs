@@ -13,8 +13,7 @@ use storage::offline::{
     EntryContent, EntryDescription, LogDescription, LogPosition, StateDescription, inspect_log, inspect_state,
 };
 
-use super::EXIT_FAILURE;
-use super::output::{print_failure, print_or_exit};
+use super::output::{EXIT_FAILURE, print_failure, print_or_exit};
 
 /// Options of `corral inspect`.
 #[derive(Debug, Args)]

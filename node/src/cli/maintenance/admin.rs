@@ -12,10 +12,11 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use crate::cli::admin_client::{LOGIN_ADVICE, ask, authorization, get, post, read_json};
-use crate::cli::output::{print, print_failure};
+use crate::cli::admin_discovery::first_admin_server;
+use crate::cli::async_runtime::small_runtime;
+use crate::cli::output::{EXIT_FAILURE, EXIT_USAGE, print, print_failure};
 use crate::cli::reason::Reason;
-use crate::cli::servers::{check_not_empty, first_admin_server};
-use crate::cli::{EXIT_FAILURE, EXIT_USAGE, small_runtime};
+use crate::cli::servers::check_not_empty;
 
 /// How long to wait for an answer: longer than all of the member's own timeouts combined.
 pub(super) const ANSWER_WAIT: Duration = Duration::from_secs(20);
@@ -54,11 +55,7 @@ pub(super) struct Admin<'a> {
 impl AdminOptions {
     /// Runs a command against the first serving member, and prints any error.
     pub(super) fn run(&self, command: impl AsyncFnOnce(&Admin<'_>) -> Result<ExitCode>) -> ExitCode {
-        let runtime = match small_runtime() {
-            Ok(runtime) => runtime,
-            Err(code) => return code,
-        };
-        runtime.block_on(async { command(&self.find_admin().await?).await }).unwrap_or_else(|error| {
+        small_runtime().block_on(async { command(&self.find_admin().await?).await }).unwrap_or_else(|error| {
             print_failure(&error);
             ExitCode::from(if Reason::of(&error) == Reason::Usage { EXIT_USAGE } else { EXIT_FAILURE })
         })

@@ -17,8 +17,8 @@ use node_migration::{Request, agent, finish};
 
 use super::{exit_code, print_line};
 use crate::cli::load_config::load_config;
-use crate::cli::output::print;
-use crate::cli::{EXIT_FAILURE, serve};
+use crate::cli::output::{EXIT_FAILURE, print};
+use crate::cli::serve;
 
 /// Options of `corral migrate`.
 #[derive(Debug, Args)]

@@ -8,8 +8,7 @@ use std::process::ExitCode;
 
 use node_config::ConfigError;
 
-use super::output::{print, print_error};
-use super::{EXIT_FAILURE, EXIT_USAGE};
+use super::output::{EXIT_FAILURE, EXIT_USAGE, print, print_error};
 
 /// Prints the error of a command, if any, and returns its exit code.
 pub(super) fn exit_code(result: anyhow::Result<()>) -> ExitCode {

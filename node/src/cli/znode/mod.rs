@@ -29,8 +29,8 @@ use anyhow::Result;
 use clap::Subcommand;
 use target::Target;
 
-use super::output::print_failure;
-use super::{EXIT_FAILURE, small_runtime};
+use super::async_runtime::small_runtime;
+use super::output::{EXIT_FAILURE, print_failure};
 
 /// The commands that use the client port.
 #[derive(Debug, Subcommand)]
@@ -71,11 +71,7 @@ pub(super) enum ZnodeCommand {
 
 /// Runs a command in its own session.
 pub(super) fn run(command: &ZnodeCommand) -> ExitCode {
-    let runtime = match small_runtime() {
-        Ok(runtime) => runtime,
-        Err(code) => return code,
-    };
-    runtime.block_on(perform(command)).unwrap_or_else(|error| {
+    small_runtime().block_on(perform(command)).unwrap_or_else(|error| {
         print_failure(&error);
         ExitCode::from(EXIT_FAILURE)
     })

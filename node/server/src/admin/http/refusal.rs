@@ -83,7 +83,10 @@ mod tests {
     #[test]
     fn reason_of_a_newer_build_is_accepted() {
         let response = [(HEADER, "new_reason")].into_response();
-        assert_eq!(RefusalReason::of_response(403, response.headers(), "Not authorized"), RefusalReason::Other);
+        assert_eq!(
+            RefusalReason::of_response(403, response.headers(), "Not authorized"),
+            RefusalReason::Other
+        );
     }
 
     #[test]

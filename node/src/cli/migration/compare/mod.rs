@@ -9,9 +9,9 @@ use indicatif::ProgressBar;
 use proto::{Code, ZnodePath};
 use remote_znode::{RemoteTree, RemoteZnode};
 
-use crate::cli::output::{print, print_error};
+use crate::cli::async_runtime::small_runtime;
+use crate::cli::output::{EXIT_FAILURE, print, print_error};
 use crate::cli::session::LoginOptions;
-use crate::cli::{EXIT_FAILURE, small_runtime};
 
 /// The exit code if no difference was found, but some znodes could not be read. `corral digest`
 /// uses the same code.
@@ -66,12 +66,7 @@ struct Tally {
 
 /// Prints the first differences and a summary.
 pub(crate) fn run(options: &CompareOptions) -> ExitCode {
-    let runtime = match small_runtime() {
-        Ok(runtime) => runtime,
-        Err(code) => return code,
-    };
-
-    let Tally { equal, different, unreadable } = match runtime.block_on(compare(options)) {
+    let Tally { equal, different, unreadable } = match small_runtime().block_on(compare(options)) {
         Ok(tally) => tally,
         Err(error) => {
             print_error(format_args!("{error:#}"));

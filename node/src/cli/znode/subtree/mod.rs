@@ -39,22 +39,20 @@ use std::process::ExitCode;
 
 pub(super) use access::PublicPermissions;
 use anyhow::{Context as _, Result, ensure};
+use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use clap::{Args, ValueEnum};
-use counters::Counters;
 use image::Image;
 use loader::Loader;
+use plan::WriteOptions;
 use proto::Op;
 use report::Report;
+use source::STANDARD_STREAM;
 
 use super::client::{Client, with_client};
-use super::target::{ClientOptions, RootOption, Target, parse_exact_path, servers_to_change, suffix};
+use super::target::{ClientOptions, Target, parse_exact_path, servers_to_change, suffix};
 use crate::cli::output;
 use crate::cli::reason::Reason;
 use crate::cli::session::LoginOptions;
-
-/// The name of standard input or output.
-const STANDARD_STREAM: &str = "-";
 
 /// What `load` and `copy` have in common.
 const WRITE_HELP: &str = "\
@@ -134,34 +132,6 @@ pub(crate) struct CopyOptions {
     write: WriteOptions,
     #[command(flatten)]
     options: ClientOptions,
-}
-
-/// How to write a subtree.
-#[derive(Debug, Args)]
-struct WriteOptions {
-    /// Only list the differences, and fail if the command would be refused
-    #[arg(long)]
-    dry_run: bool,
-    /// What to do with znodes that exist with other data or another ACL
-    #[arg(long, value_name = "CHOICE", default_value = "refuse")]
-    existing: Existing,
-    /// Whose sequence counters to restore [default: all; at ZooKeeper or below feature level 3,
-    /// unless that takes long]
-    #[arg(long, value_name = "PARENTS")]
-    counters: Option<Counters>,
-    #[command(flatten)]
-    root: RootOption,
-}
-
-/// What happens to znodes of the target that differ from the source.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Existing {
-    /// Change nothing at all
-    Refuse,
-    /// Leave them as they are, and create the missing ones
-    Keep,
-    /// Replace their data and ACLs
-    Overwrite,
 }
 
 /// Writes a subtree to a file.

@@ -7,6 +7,7 @@
 //! versions directly. On other servers, each step of a counter takes the creation and deletion of a
 //! *placeholder* child ([`super::counters`]).
 use anyhow::{Result, bail, ensure};
+use clap::{Args, ValueEnum};
 use proto::jute::reply::read_data;
 use proto::request::{Lifetime, SERVER_FACTS, ServerFacts};
 use proto::{Acl, Code, Op};
@@ -14,12 +15,11 @@ use proto::{Acl, Code, Op};
 use super::access::{PublicPermissions, is_temporary};
 use super::counters::{Counters, PLACEHOLDERS_DEFAULT_MAX, counter_of};
 use super::image::Image;
-use super::{Existing, WriteOptions};
 use crate::cli::output::progress;
 use crate::cli::reason::{Reason, rejection};
 use crate::cli::znode::acl_text::masked;
 use crate::cli::znode::client::Client;
-use crate::cli::znode::target::{is_reserved, join, suffix};
+use crate::cli::znode::target::{RootOption, is_reserved, join, suffix};
 use crate::cli::znode::walk::{Parts, RemoteZnode, WINDOW_ZNODES, child_path, read_znodes};
 
 /// What the target has at the path of a znode of the image.
@@ -303,4 +303,32 @@ impl Plan<'_> {
         );
         Ok(())
     }
+}
+
+/// How to write a subtree.
+#[derive(Debug, Args)]
+pub(super) struct WriteOptions {
+    /// Only list the differences, and fail if the command would be refused
+    #[arg(long)]
+    pub(super) dry_run: bool,
+    /// What to do with znodes that exist with other data or another ACL
+    #[arg(long, value_name = "CHOICE", default_value = "refuse")]
+    pub(super) existing: Existing,
+    /// Whose sequence counters to restore [default: all; at ZooKeeper or below feature level 3,
+    /// unless that takes long]
+    #[arg(long, value_name = "PARENTS")]
+    pub(super) counters: Option<Counters>,
+    #[command(flatten)]
+    pub(super) root: RootOption,
+}
+
+/// What happens to znodes of the target that differ from the source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum Existing {
+    /// Change nothing at all
+    Refuse,
+    /// Leave them as they are, and create the missing ones
+    Keep,
+    /// Replace their data and ACLs
+    Overwrite,
 }

@@ -10,9 +10,8 @@ use std::process::ExitCode;
 use node_remote::text::{visible, visible_json};
 use serde_json::{Value, json};
 
-use super::Existing;
 use super::image::{Image, Origin};
-use super::plan::{AclMatch, Plan, Presence};
+use super::plan::{AclMatch, Existing, Plan, Presence};
 use crate::cli::output::{print, print_json, print_note};
 use crate::cli::znode::target::without_chroot;
 

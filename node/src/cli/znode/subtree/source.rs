@@ -14,9 +14,9 @@ use proto::request::Lifetime;
 use storage::offline;
 
 use super::counters::counter_of;
+use super::dump_file;
 use super::image::{Image, ImageZnode, Origin, SharedAcls};
 use super::values::Values;
-use super::{STANDARD_STREAM, dump_file};
 use crate::cli::output::progress;
 use crate::cli::reason::Reason;
 use crate::cli::scratch;
@@ -156,3 +156,6 @@ fn part_of<'a>(root: &str, path: &'a str) -> Option<&'a str> {
     let is_excluded = root == "/" && is_reserved(path);
     if is_excluded { None } else { suffix(root, path) }
 }
+
+/// The name of standard input or output.
+pub(super) const STANDARD_STREAM: &str = "-";
