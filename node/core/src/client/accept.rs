@@ -24,7 +24,7 @@ use tokio::time::{Instant, timeout_at};
 use super::attach_wait::{AttachWait, EarlyClient};
 use super::client_state::ClientState;
 use super::close::{ConnectionEnd, close_socket};
-use super::connection::{self, ConnectedClient, Connection, Inbox, Next};
+use super::connection::{ConnectedClient, Connection, Inbox, Next, driver};
 use super::handshake;
 use super::incoming::IncomingConnection;
 use super::stream::ClientStream;
@@ -53,7 +53,7 @@ pub(super) async fn serve_client(
     let end = match connected {
         Ok(client) => {
             let mut connection = Connection::new(context, dialect, client, inbox, Instant::now());
-            connection::serve(&mut connection, &mut stream).await
+            driver::serve(&mut connection, &mut stream).await
         }
         Err(end) => {
             end.record_refusal(context, incoming.peer);

@@ -13,7 +13,7 @@
 //! *mailbox* their replies, in the order of the log. A *pool* is a limit that all connections
 //! share.
 //!
-//! * [`phase`] says how far the connection is from its end.
+//! * [`phase`] says how far the connection is from its end, and [`closing`] takes it there.
 //! * [`deadlines`] has all timeouts and timers.
 //! * [`inbox`] buffers the received bytes, and admits them to the pools for requests and uploads.
 //! * [`requests`] decodes and starts requests. [`admission`] first admits each write to the log
@@ -32,9 +32,10 @@
 mod admission;
 mod barriers;
 mod calls;
+mod closing;
 mod deadlines;
 mod deliveries;
-mod driver;
+pub(super) mod driver;
 mod inbox;
 mod keep_alive;
 mod live_events;
@@ -53,7 +54,6 @@ use std::task::Waker;
 
 use bytes::BytesMut;
 use calls::Calls;
-pub(super) use driver::serve;
 pub(super) use inbox::{Inbox, Next};
 use keep_alive::KeepAlive;
 use liveness::Liveness;
@@ -62,7 +62,6 @@ pub(super) use outbox::Outbox;
 use phase::Phase;
 use proto::request::Dialect;
 use proto::{Request, Xid};
-use requests::Intake;
 use tokio::time::Instant;
 use watch_updates::WatchUpdates;
 
@@ -403,4 +402,17 @@ impl<'a> Connection<'a> {
             self.traffic.set_caught_up();
         }
     }
+}
+
+/// Why no further request was decoded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Intake {
+    /// The inbox has no whole frame.
+    NeedsData,
+    /// The budget has no room for the next frame.
+    NeedsMemory,
+    /// The connection has too many unanswered requests.
+    PipelineFull,
+    /// The connection is closing.
+    Closed,
 }

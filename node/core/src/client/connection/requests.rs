@@ -24,7 +24,7 @@ use tokio::time::Instant;
 
 use super::admission::admit_reply;
 use super::outbox::SMALL_SEND_BYTES;
-use super::{Connection, Next};
+use super::{Connection, Intake, Next};
 use crate::client::catch_up::{Due, catch_up};
 use crate::client::close::ConnectionEnd;
 use crate::client::own_requests;
@@ -39,19 +39,6 @@ use node_telemetry::stats;
 
 /// The wait at the connection is measured for one in this many writes.
 const WRITES_PER_SAMPLE: u64 = 16;
-
-/// Why no further request was decoded.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Intake {
-    /// The inbox has no whole frame.
-    NeedsData,
-    /// The budget has no room for the next frame.
-    NeedsMemory,
-    /// The connection has too many unanswered requests.
-    PipelineFull,
-    /// The connection is closing.
-    Closed,
-}
 
 impl Connection<'_> {
     /// Decodes what has arrived, unless the connection is closing.

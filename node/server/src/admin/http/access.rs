@@ -18,7 +18,7 @@ use axum::{Extension, RequestExt as _};
 use node_explain::Rejection;
 
 use super::browsers::{is_from_another_origin, names_this_member};
-use super::rejection_response;
+use super::response::rejection_response;
 use crate::admin::commands::Command;
 use crate::admin::credentials::{Caller, authorize, claimed_user};
 use crate::admin::maintenance::audit_refusal;

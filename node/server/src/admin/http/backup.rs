@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 use consensus::{BackupError, StaleBackup};
 use serde_json::json;
 
-use super::json_response;
+use super::response::json_response;
 use super::slots::{Slot, Stage};
 use crate::admin::{AdminState, commands};
 

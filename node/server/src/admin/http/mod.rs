@@ -9,6 +9,7 @@ mod browsers;
 mod console;
 mod query;
 mod refusal;
+mod response;
 mod server;
 mod slots;
 
@@ -20,15 +21,15 @@ use axum::body::Body;
 use axum::extract::{Path, RawQuery, Request, State};
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::middleware::{self, Next};
-use axum::response::{Html, IntoResponse, Response};
+use axum::response::{Html, IntoResponse as _, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
 use backup::BackupRequest;
 use consensus::LeaderRequestError;
 use node_config::AdminConfig;
-use node_explain::Rejection;
 use query::CommandQuery;
 pub use refusal::RefusalReason;
+use response::{json_response, refusal_response, rejection_response};
 use serde_json::Value;
 pub(crate) use server::HttpServer;
 use slots::Slot;
@@ -178,20 +179,6 @@ fn leader_response(command: &str, body: Result<Value, LeaderRequestError>) -> Re
         Ok(body) => json_response(200, commands::success(command, body)),
         Err(error) => json_response(503, commands::failure(command, &error.to_string())),
     }
-}
-
-fn rejection_response(command: &str, rejection: &Rejection) -> Response {
-    let text = commands::failure(command, &rejection.text);
-    refusal_response(rejection.status, text, RefusalReason::of_rejection(rejection))
-}
-
-fn refusal_response(status: u16, text: String, reason: RefusalReason) -> Response {
-    (reason.header(), json_response(status, text)).into_response()
-}
-
-fn json_response(status: u16, body: impl IntoResponse) -> Response {
-    let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    (status, [(header::CONTENT_TYPE, "application/json")], body).into_response()
 }
 
 fn streamed_body(listing: StreamedListing) -> Body {
