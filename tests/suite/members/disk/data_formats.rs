@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use harness::codes::DELETED;
 use harness::connection::ConnectRequest;
 use harness::op::flags::PERSISTENT;
-use harness::{Connection, Ensemble, EnsembleOptions, Op, ServerKind, output_text, run_corral};
+use harness::{Connection, Ensemble, EnsembleOptions, Op, output_text, run_corral};
 use serde_json::{Value, json};
 
 use super::fixture_writer::{REPORT, copy_data, list_tree, write_killed_member};
@@ -62,7 +62,7 @@ fn killed_member_of_this_build_replays_its_log() {
 fn stopped_member_of_each_format_opens() {
     for (name, zxid, digest) in STOPPED {
         let mut ensemble = prepare(&fixture(name));
-        let state = ensemble.directory(1).join("data/state");
+        let state = ensemble.data_dir(1).join("state");
         let summary = run_for_json(&["inspect", "state", "--summary"], &state);
         assert_eq!([&summary["zxid"], &summary["digest"]], [zxid, digest], "{name}");
 
@@ -111,7 +111,7 @@ fn check_killed_member(fixture: &Path) {
     let name = fixture.display();
     let report: Value = serde_json::from_slice(&fs::read(fixture.join(REPORT)).unwrap()).unwrap();
     let mut ensemble = prepare(fixture);
-    let data = ensemble.directory(1).join("data");
+    let data = ensemble.data_dir(1);
 
     let state = run_for_json(&["inspect", "state", "--summary"], &data);
     assert_ne!(state["zxid"], report["zxid"], "{name} has nothing to replay");
@@ -144,9 +144,8 @@ fn fixture(name: &str) -> PathBuf {
 
 /// Prepares a member with a copy of a fixture. ZooKeeper cannot read it, so this is always Corral.
 fn prepare(fixture: &Path) -> Ensemble {
-    let options = EnsembleOptions { server: ServerKind::Corral, ..EnsembleOptions::members(1) };
-    let ensemble = Ensemble::prepare(&options.with_admin().on_disk());
-    copy_data(fixture, &ensemble.directory(1).join("data"));
+    let ensemble = Ensemble::prepare(&EnsembleOptions::corral(1).with_admin().on_disk());
+    copy_data(fixture, &ensemble.data_dir(1));
     ensemble
 }
 

@@ -12,7 +12,7 @@ use harness::connection::ConnectRequest;
 use harness::op::flags::{EPHEMERAL, EPHEMERAL_SEQUENTIAL, PERSISTENT, SEQUENTIAL};
 use harness::tree::pipeline;
 use harness::watches::Watch;
-use harness::{Connection, Ensemble, EnsembleOptions, Op, ServerKind, output_text, run_corral, wait};
+use harness::{Connection, Ensemble, EnsembleOptions, Op, assert_output, run_corral, wait};
 use proto::request::ZnodeCounters;
 use serde_json::{Value, json};
 
@@ -34,33 +34,33 @@ const READ_PERMISSION: i32 = 1;
 /// Writes a fixture. `CORRAL_WRITE_BACKUP` names a file for a backup of the first run.
 pub(super) fn write_killed_member(fixture: &Path) {
     assert!(!fixture.exists(), "{} already exists", fixture.display());
-    let options =
-        EnsembleOptions { server: ServerKind::Corral, has_keeper_port: true, ..EnsembleOptions::members(1) }
-            .with_admin()
-            .with_quick_timers()
-            .with_config_line(&format!("maxSessionTimeout={SESSION_TIMEOUT_MS}"))
-            .with_config_line("znode.container.checkIntervalMs=100");
+    let options = EnsembleOptions { has_keeper_port: true, ..EnsembleOptions::corral(1) }
+        .with_admin()
+        .with_quick_timers()
+        .with_config_line(&format!("maxSessionTimeout={SESSION_TIMEOUT_MS}"))
+        .with_config_line("znode.container.checkIntervalMs=100");
     let mut ensemble = Ensemble::start(&options);
     let admin = ensemble.admin_address(1).unwrap().to_string();
 
     let (mut client, session) = Connection::open(ensemble.address(1), SESSION_TIMEOUT_MS);
     run_workload(&ensemble, &mut client, "/in-state");
     if let Ok(file) = std::env::var("CORRAL_WRITE_BACKUP") {
-        run_successfully(&["backup", "--server", &admin, &file]);
+        assert_output(&run_corral(&["backup", "--server", &admin, &file]), 0, &[]);
     }
     ensemble.restart_with(1, "");
     ensemble.wait_until_serving();
 
     let (mut client, _) = Connection::connect(ensemble.address(1), &ConnectRequest::resume(&session, 0));
     run_workload(&ensemble, &mut client, "/in-log");
-    expect(&mut client, 0, &[Op::set_data("/in-state/data", b"later", 1), Op::delete("/in-state/ephemeral")]);
+    client.succeed_all([Op::set_data("/in-state/data", b"later", 1), Op::delete("/in-state/ephemeral")]);
 
     let tree = list_tree(&mut client);
-    let digests = run_successfully(&["digest", "--json", "--server", &admin]);
-    let digest = &serde_json::from_str::<Value>(&digests).unwrap()["members"][0];
+    let digests = run_corral(&["digest", "--json", "--server", &admin]);
+    assert_output(&digests, 0, &[]);
+    let digest = &serde_json::from_slice::<Value>(&digests.stdout).unwrap()["members"][0];
 
     // An offline replay ends at the commit index, which an idle member writes a little later.
-    let data = ensemble.directory(1).join("data");
+    let data = ensemble.data_dir(1);
     wait::until("the log had the commit index", || {
         let output = run_corral(&["inspect", "log", "--summary", "--json", data.to_str().unwrap()]);
         let log: Value = serde_json::from_slice(&output.stdout).ok()?;
@@ -83,7 +83,7 @@ pub(super) fn write_killed_member(fixture: &Path) {
 
 /// Lists the tree with one line for each znode: its path, data, ACL and Stat.
 pub(super) fn list_tree(client: &mut Connection) -> Vec<String> {
-    expect(client, 0, &[Op::auth("digest", CREDENTIALS)]);
+    client.succeed(&Op::auth("digest", CREDENTIALS));
     list_subtree(client, "/")
 }
 
@@ -123,11 +123,11 @@ pub(super) fn copy_data(from: &Path, to: &Path) {
 }
 
 fn run_workload(ensemble: &Ensemble, client: &mut Connection, root: &str) {
-    expect(client, 0, &[Op::auth("digest", CREDENTIALS), Op::create(root, b"", PERSISTENT)]);
+    client.succeed_all([Op::auth("digest", CREDENTIALS), Op::create(root, b"", PERSISTENT)]);
     set_watches(ensemble, root);
     set_quota(client, root);
     write_znodes(client, root);
-    end_sessions(ensemble, client, root);
+    end_sessions(ensemble, root);
     use_feature_levels(ensemble, client, root);
 
     wait::until("the leader deleted the expired znodes", || {
@@ -146,7 +146,7 @@ fn set_watches(ensemble: &Ensemble, root: &str) {
     }
 
     // This is answered only after the watches are replicated.
-    expect(&mut watcher, 0, &[Watch::Persistent.remove_request(root)]);
+    watcher.succeed(&Watch::Persistent.remove_request(root));
 }
 
 fn set_quota(client: &mut Connection, root: &str) {
@@ -156,7 +156,7 @@ fn set_quota(client: &mut Connection, root: &str) {
         Op::create(&format!("{quota}/zookeeper_limits"), b"count=5,bytes=1000", PERSISTENT),
         Op::create(&format!("{quota}/zookeeper_stats"), b"count=0,bytes=0", PERSISTENT),
     ];
-    expect(client, 0, &writes);
+    client.succeed_all(writes);
 }
 
 fn write_znodes(client: &mut Connection, root: &str) {
@@ -184,14 +184,18 @@ fn write_znodes(client: &mut Connection, root: &str) {
         Op::create(&at("read-only"), b"", PERSISTENT),
         Op::set_acl(&at("read-only"), READ_PERMISSION, "world", "anyone"),
     ];
-    expect(client, 0, &writes);
+    client.succeed_all(writes);
 
-    expect(client, NODE_EXISTS, &[Op::create(&at("data"), b"", PERSISTENT)]);
-    expect(client, NO_NODE, &[Op::delete(&at("never"))]);
-    expect(client, NOT_EMPTY, &[Op::delete(&at("container"))]);
-    expect(client, BAD_VERSION, &[Op::set_data(&at("data"), b"", 7)]);
-    expect(client, NO_AUTH, &[Op::set_data(&at("read-only"), b"", -1)]);
-    expect(client, NO_CHILDREN_FOR_EPHEMERALS, &[Op::create(&at("ephemeral/child"), b"", PERSISTENT)]);
+    for (request, err) in [
+        (Op::create(&at("data"), b"", PERSISTENT), NODE_EXISTS),
+        (Op::delete(&at("never")), NO_NODE),
+        (Op::delete(&at("container")), NOT_EMPTY),
+        (Op::set_data(&at("data"), b"", 7), BAD_VERSION),
+        (Op::set_data(&at("read-only"), b"", -1), NO_AUTH),
+        (Op::create(&at("ephemeral/child"), b"", PERSISTENT), NO_CHILDREN_FOR_EPHEMERALS),
+    ] {
+        assert_eq!(client.call(&request).err, err, "{request:?}");
+    }
     let failing = Op::multi(&[Op::create(&at("rolled-back"), b"", PERSISTENT), Op::check(&at("data"), 7)]);
     assert_eq!(client.call(&failing).multi_errors(), [0, BAD_VERSION]);
 
@@ -201,13 +205,12 @@ fn write_znodes(client: &mut Connection, root: &str) {
 }
 
 /// Closes one session, and abandons another to expire. Each has an ephemeral znode.
-fn end_sessions(ensemble: &Ensemble, client: &mut Connection, root: &str) {
+fn end_sessions(ensemble: &Ensemble, root: &str) {
     let (mut closing, _) = Connection::open(ensemble.address(1), SESSION_TIMEOUT_MS);
-    expect(&mut closing, 0, &[Op::create(&format!("{root}/of-closed"), b"", EPHEMERAL), Op::close_session()]);
-    expect(client, NO_NODE, &[Op::delete(&format!("{root}/of-closed"))]);
+    closing.succeed_all([Op::create(&format!("{root}/of-closed"), b"", EPHEMERAL), Op::close_session()]);
 
     let (mut expiring, _) = Connection::open(ensemble.address(1), 3_000);
-    expect(&mut expiring, 0, &[Op::create(&format!("{root}/of-expired"), b"", EPHEMERAL)]);
+    expiring.succeed(&Op::create(&format!("{root}/of-expired"), b"", EPHEMERAL));
 }
 
 /// Sends the writes that only some feature levels have, or whose outcome depends on the level.
@@ -221,30 +224,13 @@ fn use_feature_levels(ensemble: &Ensemble, client: &mut Connection, root: &str) 
             ..Op::create(&format!("{root}/{name}"), b"", PERSISTENT)
         };
         let (mut keeper, _) = Connection::open(ensemble.keeper_address(1), SESSION_TIMEOUT_MS);
-        expect(&mut keeper, 0, &[ensure("of-keeper"), ensure("data"), Op::close_session()]);
+        keeper.succeed_all([ensure("of-keeper"), ensure("data"), Op::close_session()]);
     }
     if level >= Some(3) {
         let path = format!("{root}/null").into();
-        expect(
-            client,
-            0,
-            &[Op::raise_counters(&ZnodeCounters { path, version: 7, aversion: 8, sequence: 9 })],
-        );
+        client.succeed(&Op::raise_counters(&ZnodeCounters { path, version: 7, aversion: 8, sequence: 9 }));
     }
 
     // Level 4 refuses limits that cannot be read, and the levels before it store them.
     client.call(&Op::set_data(&format!("/zookeeper/quota{root}/zookeeper_limits"), b"many", -1));
-}
-
-#[track_caller]
-fn expect(client: &mut Connection, err: i32, requests: &[Op]) {
-    for request in requests {
-        assert_eq!(client.call(request).err, err, "{request:?}");
-    }
-}
-
-fn run_successfully(arguments: &[&str]) -> String {
-    let output = run_corral(arguments);
-    assert!(output.status.success(), "{}", output_text(&output));
-    output_text(&output)
 }
