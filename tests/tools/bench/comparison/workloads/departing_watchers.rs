@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use bench::{Benchmark, ClientGroup, Servers};
 use harness::{Ensemble, Op};
 
@@ -23,10 +23,14 @@ pub(crate) fn measure(ensemble: &Ensemble, servers: &Servers, scale: Scale) -> R
     let options = scale.options("read -c 5000 --znodes 200");
     let benchmark = Benchmark::prepare(&options, servers)?;
     let mut watchers = ClientGroup::open(servers, options.connections(), options.threads)?;
-    watchers.call(&Op::sync("/"))?;
-    for number in 0..options.znodes {
-        watchers.call(&Op::get_data(&benchmark.znode(number), true)).context("set the watches")?;
-    }
+    let paths = Vec::from_iter((0..options.znodes).map(|number| benchmark.znode(number)));
+    set_watches(ensemble, &mut watchers, &Vec::from_iter(paths.iter().map(String::as_str)))?;
+
+    let watches: i64 = ensemble.ids().map(|id| ensemble.metric(id, "watch_count")).sum();
+    ensure!(
+        watches == i64::from(options.connections() * options.znodes),
+        "the members hold {watches} watches"
+    );
 
     let pids = ensemble::pids(ensemble);
     let before = Counters::read_when_idle(&pids)?;
@@ -48,4 +52,17 @@ pub(crate) fn measure(ensemble: &Ensemble, servers: &Servers, scale: Scale) -> R
         Figure::new("CPU time", Unit::Seconds, cpu_s),
         Figure::time("longest pause of another writer", pause),
     ])
+}
+
+/// Sets all watches of a session with one request, which is much faster than a read for each.
+fn set_watches(ensemble: &Ensemble, watchers: &mut ClientGroup, paths: &[&str]) -> Result<()> {
+    let mut client = ensemble.open(ensemble.wait_for_leader());
+    let zxid = client.call(&Op::exists("/", false)).zxid;
+    client.call(&Op::close_session());
+
+    // The first `sync` waits for the znodes. The second tells the member that the list is complete.
+    for request in [Op::sync("/"), Op::set_watches(zxid, [paths, &[], &[]]), Op::sync("/")] {
+        watchers.call(&request).context("set the watches")?;
+    }
+    Ok(())
 }
