@@ -255,16 +255,19 @@ impl Ensemble {
     }
 
     /// Starts a member that must exit with an error, and with all these parts in its last log line.
+    /// Returns its exit code.
     #[track_caller]
-    pub fn assert_start_fails(&mut self, id: usize, parts: &[&str]) {
+    pub fn assert_start_fails(&mut self, id: usize, parts: &[&str]) -> Option<i32> {
         self.start_member(id);
-        assert_eq!(self.wait_for_exit(id).code(), Some(1), "exit code of member {id}");
+        let status = self.wait_for_exit(id);
+        assert!(!status.success(), "member {id} has exited without an error");
         let log = self.log(id);
         let last = log.lines().last().unwrap_or_default();
         assert!(
             parts.iter().all(|part| last.contains(part)),
             "{parts:?} are not in the last line of:\n{log}"
         );
+        status.code()
     }
 
     /// Kills a member (SIGKILL) and waits until the process is gone.

@@ -204,7 +204,7 @@ fn member_at_memory_limit_rejects_only_growing_writes_also_after_failover() {
     assert!((MEMORY_MAX + 1..bytes_max).contains(&bytes), "the state takes {bytes} bytes");
 
     for id in ensemble.ids() {
-        assert_eq!(ensemble.metric(id, "corral_world_bytes_max"), MEMORY_MAX);
+        ensemble.wait_for_metric(id, "corral_world_bytes_max", MEMORY_MAX);
         let rejected = ensemble.metric(id, "corral_writes_refused_full");
         assert!(rejected >= 3 * WRITERS as i64, "member {id} counts {rejected} rejected writes");
         let log = ensemble.log(id);
@@ -328,7 +328,7 @@ fn memory_limit_of_the_leader_applies_to_all_members() {
     // The new leader's limit applies.
     ensemble.kill(leader);
     let other = wait::until("another member led", || ensemble.leader());
-    assert_eq!(ensemble.metric(other, "corral_world_bytes_max"), 1 << 20);
+    ensemble.wait_for_metric(other, "corral_world_bytes_max", 1 << 20);
     writer.fill();
 
     ensemble.start_and_wait(leader);

@@ -124,7 +124,7 @@ fn server_without_its_state_and_its_first_segment_is_not_told_to_begin_empty() {
     fs::remove_file(files_in(&log_dir(&server, 1)).iter().filter(|file| is_segment(file)).min().unwrap())
         .unwrap();
 
-    server.assert_start_fails(1, &["data/state is missing", "restore a backup"]);
+    assert_eq!(server.assert_start_fails(1, &["data/state is missing", "restore a backup"]), Some(1));
     let log = server.log(1);
     assert!(!log.lines().last().unwrap().contains("away"), "{log}");
 }

@@ -105,6 +105,6 @@ fn damaged_large_value_prevents_the_start_until_recovery() {
         &large_value(7, VALUE_BYTES)[500..564],
     );
 
-    ensemble.assert_start_fails(damaged, &["the state", "run `corral recover`"]);
+    assert_eq!(ensemble.assert_start_fails(damaged, &["the state", "run `corral recover`"]), Some(1));
     check_recovery(&mut ensemble, damaged, 0..5);
 }

@@ -179,7 +179,7 @@ fn damaged_log_record_prevents_the_start_until_recovery() {
     assert_output(&undamaged, 1, &["nothing is wrong"]);
 
     flip_bit(&log_dir(&ensemble, damaged), "", &znode_data(20)[..64]);
-    ensemble.assert_start_fails(damaged, &["is damaged", "run `corral recover`"]);
+    assert_eq!(ensemble.assert_start_fails(damaged, &["is damaged", "run `corral recover`"]), Some(1));
     check_recovery(&mut ensemble, damaged, 0..40);
 }
 
@@ -193,7 +193,7 @@ fn damaged_state_prevents_the_start_until_recovery() {
     ensemble.stop(damaged);
     flip_bit(&ensemble.directory(damaged).join("data/state"), ".sst", &znode_data(20)[..64]);
 
-    ensemble.assert_start_fails(damaged, &["the state", "run `corral recover`"]);
+    assert_eq!(ensemble.assert_start_fails(damaged, &["the state", "run `corral recover`"]), Some(1));
     check_recovery(&mut ensemble, damaged, 0..40);
 }
 
