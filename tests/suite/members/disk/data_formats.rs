@@ -19,7 +19,21 @@ use super::znode_data;
 
 /// The killed members, each named after its release. The report in each directory has what that
 /// release itself answered just before it was killed.
-const KILLED: [&str; 3] = ["killed-162448b", "killed-941aa47", "killed-0fde538"];
+const KILLED: [&str; 8] = [
+    // Feature level 0.
+    "killed-dd4e824",
+    // Feature level 1.
+    "killed-d418bb7",
+    "killed-812f0ac",
+    // Some of its frames were written before the previous fsync had ended.
+    "killed-812f0ac-overlapping-fsyncs",
+    // Feature level 2.
+    "killed-4bcfed4",
+    // Feature level 3.
+    "killed-162448b",
+    "killed-941aa47",
+    "killed-0fde538",
+];
 
 /// The stopped members, each with its zxid and digest. The state and the log have format numbers of
 /// their own, which differ from the number in a fixture's name.
