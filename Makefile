@@ -89,14 +89,14 @@ down: ## stop the containers and keep their volumes
 test-integration test-rest check-packages check-switches failover: export CORRAL_FULL_SIZE = 1
 
 test-integration: server integration-packages ## run the part of test-rest that CI runs: real clients, an upgrade, a package, compose
-	@deploy/build/released.sh previous >/dev/null
+	@deploy/build/previous_release.sh >/dev/null
 	@deploy/build/static.sh --debug
 	@source <(tests/external/downloads/containers.sh $(TARGET)/static/corral --basic) && \
 		$(TESTS) --profile integration $(REST) $(ONLY)
 
 test-rest: server test-packages ## run only what test-all adds to test (ONLY=kerberos)
 	@for version in 3.4.14 3.5.9 3.6.3; do tests/external/downloads/jars.sh $$version || exit 1; done >/dev/null
-	@deploy/build/released.sh previous >/dev/null
+	@deploy/build/previous_release.sh >/dev/null
 	@deploy/build/static.sh --debug
 	@cargo build --locked --workspace --bin comparison
 	@source <(tests/external/downloads/containers.sh $(TARGET)/static/corral) && \
@@ -262,7 +262,7 @@ check-release: ## run all checks of a release whose inputs have changed: hours (
 
 check-packages: export CORRAL_FAULTS = 50
 check-packages: test-packages packages ## test optimized packages, `cargo install` and all upgrades
-	@for build in first second third fourth fifth sixth previous; do deploy/build/released.sh $$build || exit 1; done >/dev/null
+	@deploy/build/previous_release.sh >/dev/null
 	@consensus/rocksdb_build/compare_bindings.sh
 	@source <(tests/external/downloads/containers.sh $(TARGET)/static/corral) && export CORRAL_BIN=$(TARGET)/static/corral && \
 		$(NEXTEST) --run-ignored all --test containers --test upgrade

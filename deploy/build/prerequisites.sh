@@ -122,9 +122,6 @@ for purpose in "$@"; do
             need chromium command -v chromium
             need chromium-driver command -v chromedriver
             ;;
-        first-release)
-            need protobuf-compiler command -v protoc
-            ;;
         bindgen)
             need libclang-dev compgen -G '/usr/lib/llvm-*/lib/libclang.so'
             tool bindgen bindgen-cli@0.72.1

@@ -15,7 +15,7 @@ cd "$(dirname "$0")"
 version=$("$binary" version | cut -d' ' -f2)
 # dpkg and rpm sort a pre-release before its release if it follows a tilde.
 package_version=${version/-/\~}
-# The preview packages have version 0.1.0 and no epoch. This epoch makes them sort first.
+# Installed packages have this epoch, so a package without it would count as a downgrade.
 epoch=1
 stage=$(mktemp -d)
 trap 'rm -rf "$stage"' EXIT

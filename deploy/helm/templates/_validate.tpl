@@ -63,13 +63,9 @@
 {{- $values := .root.Values -}}
 {{- $voters := int (include "corral.voters" .root) -}}
 {{- $before := dig "metadata" "annotations" "corral/voters" "" .running | atoi -}}
-{{- if not $before -}}
-{{- if and .running.spec.replicas (ne (int .running.spec.replicas) (int $values.replicas)) -}}
-{{- fail "the members of the earlier chart must restart before they can scale: upgrade first, then change `replicas`" -}}
-{{- end -}}
-{{- else if and (lt $voters 2) (gt $before 1) -}}
+{{- if and (lt $voters 2) (gt $before 1) -}}
 {{- fail (printf "an ensemble of %d voters cannot become one of a single voter: restore a backup into a new release" $before) -}}
-{{- else if le (mul $values.replicas 2) $before -}}
+{{- else if and $before (le (mul $values.replicas 2) $before) -}}
 {{- fail (printf "%d members are not a majority of the present %d voters: go by way of replicas=%d" (int $values.replicas) $before (add1 (div $before 2))) -}}
 {{- end -}}
 {{- $claims := dict -}}

@@ -7,8 +7,8 @@ set -euo pipefail
 directory=$(realpath "$1")
 cd "$(dirname "$0")/../../.."
 
-server=$(deploy/build/released.sh previous)
-git archive "$(deploy/build/released.sh --check previous)" | tar -x -C "$directory"
+server=$(deploy/build/previous_release.sh)
+git archive "$(deploy/build/previous_release.sh --check)" | tar -x -C "$directory"
 install -D "$server" "$directory/programs/corral"
 # Only a member with Kerberos starts this program, but the package needs a file of that name.
 install /bin/false "$directory/programs/corral-kerberos"

@@ -18,7 +18,7 @@ docker build --quiet --tag corral:on-cluster deploy/docker/context
 images=(corral:on-cluster{,-java})
 if [ $# = 1 ] || [[ " ${*:2} " == *" previous_release "* ]]; then
     mkdir -p "$directory/previous"
-    install --strip "$(deploy/build/released.sh previous)" "$directory/previous/corral"
+    install --strip "$(deploy/build/previous_release.sh)" "$directory/previous/corral"
     printf '%s\n' 'FROM corral:on-cluster' 'COPY corral /corral' >"$directory/previous/Dockerfile"
     docker build --quiet --tag corral:on-cluster-previous "$directory/previous"
     images+=(corral:on-cluster-previous)

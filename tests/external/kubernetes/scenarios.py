@@ -216,23 +216,9 @@ def restore(zk: Release) -> None:
     assert zk.corral("ls", "/").split() == ["kept", "zookeeper"]
 
 
-def earlier_chart(zk: Release) -> None:
-    """Upgrades a release of preview 2's chart, as docs/reference/upgrade-notes.md describes."""
-    zk.install_chart_of("d418bb7")
-    # That chart offers only pod names, with which kazoo can lose its session in any rollout.
-    services = zk.helm("template", "zk", CHART, "--show-only=templates/service.yaml")
-    zk.kubectl("apply", "--filename=-", stdin=services)
-    names = [f"zk-corral-client-{pod}.{zk.namespace}.svc.cluster.local:2181" for pod in range(3)]
-
-    with writers(",".join(names)):
-        assert "upgrade first" in zk.refuses("replicas=5")
-        run(*zk.command(), "--take-ownership")
-    zk.corral("status")
-
-
 def previous_release(zk: Release) -> None:
     """Upgrades the previous release while its history is full, rolls back, and upgrades again."""
-    commit = run(str(HERE / "../../../deploy/build/released.sh"), "--check", "previous").strip()
+    commit = run(str(HERE / "../../../deploy/build/previous_release.sh"), "--check").strip()
     zk.install_chart_of(commit, f"image={PREVIOUS_IMAGE}")
     fill_history(zk)
 
@@ -316,7 +302,6 @@ SCENARIOS = [
     restore,
     scaling,
     departures,
-    earlier_chart,
     previous_release,
     migration,
     rollouts,

@@ -61,7 +61,7 @@ pub(super) const MEMBERS: Topic = Topic {
             &["corral.featureLevelMax"],
             "no limit",
             "newest [feature level](../operate/upgrade.md#feature-levels) that the leader may choose without \
-             `corral level raise`; one member with a lower value is enough",
+             `corral level raise`; a value below 3 counts as 3, and one member with a lower value is enough",
         ),
         row(
             &["corral.migrateFrom"],
