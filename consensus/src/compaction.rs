@@ -27,15 +27,15 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::metrics::WaitError;
 use proto::limits::{DISK_CHECK_INTERVAL, REPLAY_BYTES_MIN};
+use runtime::LogRetention;
+use storage::log::LogStore;
+use storage::raft::types::{LogId, TypeConfig};
+use storage::state::durable::DurablePosition;
 use tokio::time::sleep;
 use tracing::warn;
 
 use crate::node::RaftNode;
 use crate::peer::Peers;
-use runtime::LogRetention;
-use storage::log::LogStore;
-use storage::raft::types::{LogId, TypeConfig};
-use storage::state::durable::DurablePosition;
 
 /// Upper limit for [`LogCompaction::purge_threshold`], however rarely the state is flushed.
 const PURGE_THRESHOLD_MAX: u64 = 10_000;

@@ -3,6 +3,11 @@
 use std::sync::Arc;
 
 use proto::MemberId;
+use runtime::watch_channel;
+use storage::disk_space::DiskSpace;
+use storage::replica::Replica;
+use storage::state::StateStore;
+use storage::state::digest::MarkerDigests;
 
 use crate::Status;
 use crate::apply::Raft;
@@ -10,11 +15,6 @@ use crate::election::Election;
 use crate::election::leadership::Leadership;
 use crate::membership::addresses::PeerAddresses;
 use crate::membership::announcements::Announcements;
-use runtime::watch_channel;
-use storage::disk_space::DiskSpace;
-use storage::replica::Replica;
-use storage::state::StateStore;
-use storage::state::digest::MarkerDigests;
 
 /// Raft and the parts that work with it, whether this member leads or not. The tasks of a member
 /// share it in an [`Arc`].

@@ -21,8 +21,6 @@ use openraft::entry::RaftEntry;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use proto::{MemberId, limits};
-
-use crate::Measurement;
 use runtime::Fault;
 use runtime::clock;
 use runtime::work_clock::WorkClock;
@@ -38,6 +36,8 @@ use storage::snapshot::{Snapshot, SnapshotHandle, SnapshotReceiver};
 use storage::state::digest::MarkerDigests;
 use storage::state::durable::DurablePosition;
 use storage::state::{AppliedPosition, ReceivedSnapshot, StateStore};
+
+use crate::Measurement;
 
 /// openraft, with this crate's state machine.
 pub(crate) type Raft = openraft::Raft<TypeConfig, Applier>;

@@ -8,12 +8,12 @@ use openraft::StorageError;
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 use openraft::testing::log::{StoreBuilder, Suite};
 use proto::MemberId;
+use storage::log::{CheckedLog, Log, LogStore};
+use storage::raft::types::Vote;
 use tempfile::TempDir;
 
 use super::*;
 use crate::ApplyListener;
-use storage::log::{CheckedLog, Log, LogStore};
-use storage::raft::types::Vote;
 
 struct NoListener;
 

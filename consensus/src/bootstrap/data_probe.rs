@@ -12,6 +12,9 @@ use proto::limits::PEER_REPLY_TIMEOUT;
 use proto::peer::LogStateRequest;
 use proto::peer::recollection_client::RecollectionClient;
 use proto::{ClusterId, MemberId};
+use runtime::Config;
+use storage::cluster_id::KnownClusterId;
+use storage::incarnations::{IncarnationTable, Incarnations};
 
 use super::log_state_query;
 use crate::membership::feature_levels::FeatureLevels;
@@ -19,9 +22,6 @@ use crate::membership::processes::Processes;
 use crate::peer::identity::{CallIdentity, MemberIdentity};
 use crate::peer::{PeerHandshake, TcpTransport, Transport};
 use crate::recovery::Disk;
-use runtime::Config;
-use storage::cluster_id::KnownClusterId;
-use storage::incarnations::{IncarnationTable, Incarnations};
 
 /// Returns the disk state of each other voter that responds.
 pub(crate) async fn ask_as_foreign_member(

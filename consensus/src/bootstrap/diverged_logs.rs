@@ -11,13 +11,13 @@ use futures_util::future::join_all;
 use proto::MemberId;
 use proto::limits::PEER_REPLY_TIMEOUT;
 use proto::peer::SetAsideRequest;
+use runtime::watch_channel;
+use storage::lineage::HashedLogId;
 use tokio::time::{sleep, timeout};
 
 use crate::election::leadership::Leadership;
 use crate::forward::read_index::ReadIndex;
 use crate::peer::Peers;
-use runtime::watch_channel;
-use storage::lineage::HashedLogId;
 
 /// Pause between two requests to a member whose log still diverges.
 const PAUSE: Duration = Duration::from_millis(500);

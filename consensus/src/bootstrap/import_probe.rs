@@ -9,6 +9,8 @@ use proto::peer::imports_client::ImportsClient;
 use proto::peer::imports_server::{Imports, ImportsServer};
 use proto::peer::{ImportPosition, ImportPositionRequest};
 use proto::{ClusterId, MemberId};
+use runtime::Fault;
+use runtime::tasks::Tasks;
 use tokio::time::timeout;
 use tonic::body::Body;
 use tonic::service::Routes;
@@ -16,8 +18,6 @@ use tonic::{Code, Request, Response, Status};
 
 use super::data_probe::{ClusterProbe, ask_disk};
 use crate::peer::Transport;
-use runtime::Fault;
-use runtime::tasks::Tasks;
 
 /// What a member that waits to import learns about a voter.
 #[derive(Clone, Debug, PartialEq, Eq)]

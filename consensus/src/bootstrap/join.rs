@@ -24,6 +24,12 @@ use openraft::async_runtime::WatchReceiver;
 use proto::limits::LOG_STATE_QUERY_TIMEOUT;
 use proto::peer::LogStateRequest;
 use proto::{ClusterId, MemberId};
+use runtime::log_limiter::LogLimiter;
+use runtime::{clock, watch_channel};
+use storage::incarnations::Incarnation;
+use storage::log::LogStore;
+use storage::offline::Restart;
+use storage::raft::types::StoredMembership;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
 
@@ -36,12 +42,6 @@ use crate::peer::log_state_reply::describe;
 use crate::recovery::Disk;
 use crate::recovery::Readiness;
 use crate::recovery::decision::{Decision, Situation, Step, decide};
-use runtime::log_limiter::LogLimiter;
-use runtime::{clock, watch_channel};
-use storage::incarnations::Incarnation;
-use storage::log::LogStore;
-use storage::offline::Restart;
-use storage::raft::types::StoredMembership;
 
 /// Pause between rounds while this member counts toward no quorum, or is a quorum by itself.
 const URGENT_PAUSE: Duration = Duration::from_millis(50);

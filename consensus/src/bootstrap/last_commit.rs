@@ -8,12 +8,12 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use proto::MemberId;
 use proto::peer::LastCommitRequest;
+use runtime::watch_channel;
+use storage::raft::convert;
 use tokio::time::{sleep, timeout};
 
 use crate::Status;
 use crate::peer::Peers;
-use runtime::watch_channel;
-use storage::raft::convert;
 
 /// Pause after an unanswered request. It is shorter than an election timeout.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -13,13 +13,13 @@ use prost::Message;
 use proto::peer::recollection_client::RecollectionClient;
 use proto::peer::{LogStateReply, LogStateRequest};
 use proto::{ClusterId, MemberId};
+use storage::incarnations::Incarnation;
+use storage::raft::convert;
+use storage::raft::types::StoredMembership;
 use tokio::time::timeout;
 
 use crate::peer::identity::IdentifiedChannel;
 use crate::recovery::{Disk, PeerLogState};
-use storage::incarnations::Incarnation;
-use storage::raft::convert;
-use storage::raft::types::StoredMembership;
 
 /// Queries a peer, and waits at most `limit` for its reply.
 ///

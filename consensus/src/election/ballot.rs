@@ -14,14 +14,14 @@
 //! * Giving the vote during the pre-vote could elect a leader of an earlier term, which its own
 //!   higher vote would then block.
 
-use proto::MemberId;
 use std::collections::BTreeMap;
 
+use proto::MemberId;
 use proto::limits::VOTE_TIMEOUT_MAX;
+use runtime::watch_channel;
 use tokio::time::{Instant, timeout_at};
 
 use crate::raft::quorum::VoterSets;
-use runtime::watch_channel;
 
 /// The newest granted vote of each voter.
 type Grants = BTreeMap<MemberId, GrantedVote>;

@@ -9,19 +9,19 @@
 //! all answered writes takes a read index, which includes the announced entries. Plain reads wait
 //! for [those that concern them](crate::unapplied).
 
-use proto::MemberId;
 use std::collections::BTreeSet;
 use std::fmt::{self, Debug, Formatter};
 use std::sync::{Arc, OnceLock};
 
 use openraft::RaftMetrics;
-
-use crate::apply::Raft;
+use proto::MemberId;
 #[cfg(any(test, feature = "simulation"))]
 use runtime::injected_bugs::{Bug, is_injected};
 use runtime::watch_channel;
 use storage::log::LogView;
 use storage::raft::types::{LogId, TypeConfig, term_of};
+
+use crate::apply::Raft;
 
 /// This member's part in early commits. Clones share it.
 #[derive(Clone)]

@@ -7,18 +7,18 @@
 //!
 //! The answers of a member that *abstains* do not count: it is still recovering from a lost log.
 
-use proto::MemberId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use proto::MemberId;
+use runtime::watch_channel;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::election::quorum_view::{Answer, MemberHealth};
 use crate::raft::quorum::VoterSets;
-use runtime::watch_channel;
 
 /// A heartbeat that this process has sent.
 #[derive(Clone, Copy, Debug)]

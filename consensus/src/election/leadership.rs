@@ -6,12 +6,12 @@ use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 use proto::MemberId;
-
-use crate::apply::Raft;
-use crate::raft::quorum::VoterSets;
 use runtime::tasks::Tasks;
 use runtime::watch_channel;
 use storage::raft::types::TypeConfig;
+
+use crate::apply::Raft;
+use crate::raft::quorum::VoterSets;
 
 /// The current leader and term, as this member knows them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

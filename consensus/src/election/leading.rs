@@ -3,13 +3,13 @@
 use openraft::{LinearizerOption, RaftMetrics};
 use proto::MemberId;
 use proto::limits::PEER_REPLY_TIMEOUT;
+use storage::raft::types::{LogId, TypeConfig};
 use tokio::time::Instant;
 
 use super::Election;
 use super::heartbeat_acks::SentHeartbeat;
 use super::quorum_view::{Answer, MemberHealth, QuorumView};
 use crate::raft::progress::{Pace, is_responding, pace_of_log};
-use storage::raft::types::{LogId, TypeConfig};
 
 impl Election {
     /// Whether the leader of `term`, elected at `leads_since`, sends heartbeats now.

@@ -72,6 +72,14 @@ use openraft::raft::{VoteRequest, VoteResponse};
 use parking_lot::Mutex;
 use proto::MemberId;
 use proto::limits::STALL_TIMEOUT;
+#[cfg(any(test, feature = "simulation"))]
+use runtime::injected_bugs::{Bug, is_injected};
+use runtime::metronome::Metronome;
+use runtime::tasks::Tasks;
+use runtime::watch_channel;
+use runtime::work_clock::WorkClock;
+use storage::log::{LogStore, LogView};
+use storage::raft::types::{LogId, TypeConfig, Vote};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
@@ -94,14 +102,6 @@ use crate::recovery::recovering_peers::RecoveringPeers;
 use crate::recovery::voter_recovery::VoterRecovery;
 use crate::timeouts::AdaptiveTimeouts;
 use crate::unapplied::UnappliedEntries;
-#[cfg(any(test, feature = "simulation"))]
-use runtime::injected_bugs::{Bug, is_injected};
-use runtime::metronome::Metronome;
-use runtime::tasks::Tasks;
-use runtime::watch_channel;
-use runtime::work_clock::WorkClock;
-use storage::log::{LogStore, LogView};
-use storage::raft::types::{LogId, TypeConfig, Vote};
 
 /// Everything that this member knows and decides about elections. Clones share it.
 #[derive(Clone, Debug)]

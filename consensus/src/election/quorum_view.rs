@@ -4,10 +4,10 @@
 //! a quorum, whether a quorum can connect to it and receives its entries, and whether a member is
 //! *spare*: so slow that a quorum with much faster disks exists without it.
 
-use proto::MemberId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use proto::MemberId;
 use proto::limits::FASTER_DISK_FACTOR;
 use tokio::time::Instant;
 

@@ -7,14 +7,14 @@
 use openraft::async_runtime::WatchReceiver;
 use proto::MemberId;
 use proto::limits::LEADERSHIP_PROOF_TIMEOUT;
+#[cfg(any(test, feature = "simulation"))]
+use runtime::injected_bugs::{Bug, is_injected};
+use storage::raft::types::{LogId, term_of};
 use tokio::time::timeout;
 
 use super::Election;
 use crate::apply::Raft;
 use crate::raft::quorum::VoterSets;
-#[cfg(any(test, feature = "simulation"))]
-use runtime::injected_bugs::{Bug, is_injected};
-use storage::raft::types::{LogId, term_of};
 
 /// This member could not prove that it leads.
 #[derive(Debug, thiserror::Error)]

@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use proto::limits::{OVERDUE_AFTER, STALL_TIMEOUT};
-use tokio::time::Instant;
-
-use crate::apply::Raft;
 use runtime::metronome::Metronome;
 use runtime::work_clock::WorkClock;
 use storage::log::LogView;
+use tokio::time::Instant;
+
+use crate::apply::Raft;
 
 /// How often Raft is probed.
 const PROBE_INTERVAL: Duration = Duration::from_millis(200);

@@ -7,6 +7,7 @@ use futures_util::stream::{self, Stream};
 use proto::MemberId;
 use proto::limits::{FORWARD_BYTES_MAX, FORWARD_TRANSACTIONS_MAX};
 use proto::peer::Proposals;
+use runtime::watch_channel;
 use tokio::time::Instant;
 use tracing::debug;
 
@@ -14,7 +15,6 @@ use crate::election::leadership::Leadership;
 use crate::forward::pending::{PendingProposals, Position, ReadLimit};
 use crate::leader::{GenerationEnded, ProposalSender, Sequencer};
 use crate::peer::Peers;
-use runtime::watch_channel;
 
 /// Range of the pause after a failed attempt. It starts short, because a new leader is ready within
 /// one round trip, and doubles with each failure.

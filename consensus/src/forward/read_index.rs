@@ -14,6 +14,11 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use proto::limits::{READ_INDEX_TIMEOUT, READ_INDEXES_IN_FLIGHT_MAX};
+#[cfg(any(test, feature = "simulation"))]
+use runtime::injected_bugs::{Bug, is_injected};
+use runtime::read_barrier::ReadBarrier;
+use runtime::tasks::Tasks;
+use runtime::watch_channel;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -23,11 +28,6 @@ use crate::Unavailable;
 use crate::apply::Raft;
 use crate::election::leadership::Leadership;
 use crate::peer::Peers;
-#[cfg(any(test, feature = "simulation"))]
-use runtime::injected_bugs::{Bug, is_injected};
-use runtime::read_barrier::ReadBarrier;
-use runtime::tasks::Tasks;
-use runtime::watch_channel;
 
 /// Pause before the leader is asked again.
 const RETRY_PAUSE: Duration = Duration::from_millis(5);

@@ -20,6 +20,10 @@ use machine::{Applied, Command, Machine, Session};
 use parking_lot::Mutex;
 use proto::peer::{TouchReply, Touches};
 use proto::{Attachment, MemberId, SessionId, lease};
+#[cfg(any(test, feature = "simulation"))]
+use runtime::injected_bugs::{Bug, is_injected};
+use storage::raft::convert::encode_millis;
+use storage::replica::ApplyHook;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 use tracing::debug;
@@ -29,10 +33,6 @@ use crate::election::leadership::Leadership;
 use crate::leader::{LastAnswer, SessionTracker, changed_session};
 use crate::node::RaftNode;
 use crate::peer::Peers;
-#[cfg(any(test, feature = "simulation"))]
-use runtime::injected_bugs::{Bug, is_injected};
-use storage::raft::convert::encode_millis;
-use storage::replica::ApplyHook;
 
 /// Every packet of every client is recorded here, from many threads. With this many shards they
 /// rarely contend for a lock.

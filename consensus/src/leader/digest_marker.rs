@@ -3,13 +3,14 @@
 //! The first is a marker at which every member computes a digest of its state. The second records
 //! the result.
 
-use proto::MemberId;
 use std::num::NonZeroU64;
 
-use crate::apply::Raft;
+use proto::MemberId;
 use runtime::clock;
 use storage::entry;
 use storage::raft::types::Batch;
+
+use crate::apply::Raft;
 
 /// Appends an entry with this marker and no transactions. Returns its index once it is applied.
 ///

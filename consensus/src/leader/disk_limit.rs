@@ -8,14 +8,15 @@
 //!
 //! A single low disk rejects nothing, or else one member could stop all writes.
 
-use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
+use proto::MemberId;
 use proto::limits::{DISK_CHECK_INTERVAL, DISK_REPORT_TICKS_MAX, LOW_DISK_LEADER_TIMEOUT};
+use storage::disk_space::DiskSpace;
 use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior};
 use tracing::{info, warn};
@@ -23,7 +24,6 @@ use tracing::{info, warn};
 use crate::election::leadership::while_leading;
 use crate::leader::transfer::transfer_leadership_to;
 use crate::node::RaftNode;
-use storage::disk_space::DiskSpace;
 
 /// The voters' disk reports, and the verdict that this member derives from them while it leads.
 #[derive(Debug)]

@@ -15,17 +15,17 @@ use openraft::async_runtime::WatchReceiver;
 use proto::ClusterId;
 use proto::limits::FEATURE_LEVEL_RAISE_TIMEOUT;
 use proto::peer::{FeatureLevelsReply, MemberFeatureLevel};
+use runtime::clock;
+#[cfg(any(test, feature = "simulation"))]
+use runtime::injected_bugs::{Bug, is_injected};
+use storage::entry;
+use storage::raft::types::Membership;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
 
 use crate::leader::sequencer::{AppendError, append};
 use crate::membership::feature_levels::FeatureLevels;
 use crate::node::RaftNode;
-use runtime::clock;
-#[cfg(any(test, feature = "simulation"))]
-use runtime::injected_bugs::{Bug, is_injected};
-use storage::entry;
-use storage::raft::types::Membership;
 
 /// How often the leader checks whether the level can be raised.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);

@@ -13,6 +13,9 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use proto::limits::{HANDOVER_PAUSE, STALL_TIMEOUT};
+#[cfg(any(test, feature = "simulation"))]
+use runtime::injected_bugs::{Bug, is_injected};
+use runtime::watch_channel;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
@@ -22,9 +25,6 @@ use crate::election::leadership::{Leadership, while_leading};
 use crate::leader::backlog::Backlog;
 use crate::leader::transfer_leadership;
 use crate::recovery::close_terms::close_terms;
-#[cfg(any(test, feature = "simulation"))]
-use runtime::injected_bugs::{Bug, is_injected};
-use runtime::watch_channel;
 
 /// The longest pause between two handovers caused by the network. The backoff resets after twice
 /// this time without a handover.

@@ -14,15 +14,15 @@
 //! assumes a time before the earliest claim within one quorum. The leader therefore *confirms* the
 //! sessions of a process, which lets it serve their clients, only up to that time.
 
-use proto::MemberId;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
+use proto::MemberId;
 use proto::peer::LastSeen;
+use storage::raft::convert::{decode_age, encode_millis};
 use tokio::time::Instant;
 
 use crate::raft::quorum::VoterSets;
-use storage::raft::convert::{decode_age, encode_millis};
 
 /// One run of a member: its id, and the random number (`boot`) that it chose at its start.
 pub(super) type Process = (MemberId, u64);

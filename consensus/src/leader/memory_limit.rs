@@ -22,11 +22,11 @@ use bytes::Bytes;
 use machine::{Applied, Command, EntryFlags, Machine};
 use parking_lot::Mutex;
 use proto::limits::{BATCH_BYTES_MAX, BATCHES_IN_FLIGHT_MAX};
+use storage::entry::decode_action;
+use storage::replica::ApplyHook;
 use tracing::{info, warn};
 
 use super::reserve::{Charge, Reserve, may_add_data};
-use storage::entry::decode_action;
-use storage::replica::ApplyHook;
 
 /// Upper bound on the ratio between the memory that a request takes once it is applied and its size
 /// in the log. The worst case is a create inside a multi: some fifty bytes become up to six

@@ -13,6 +13,9 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::{RaftMetrics, ServerState};
 use proto::MemberId;
 use proto::limits::LEADER_TRANSFER_TIMEOUT;
+use runtime::clock;
+use storage::entry;
+use storage::raft::types::{Batch, TypeConfig};
 use tokio::time::{Instant, timeout};
 
 use crate::apply::Raft;
@@ -20,9 +23,6 @@ use crate::election::Election;
 use crate::leader::DiskLimit;
 use crate::leader::transfer::transfer_to;
 use crate::raft::progress::is_responding;
-use runtime::clock;
-use storage::entry;
-use storage::raft::types::{Batch, TypeConfig};
 
 /// Timeout for the test entry. A successor that needs longer would not win its election in time.
 const TEST_ENTRY_TIMEOUT: Duration = LEADER_TRANSFER_TIMEOUT.checked_div(2).unwrap();

@@ -9,16 +9,16 @@ use std::time::Duration;
 use machine::Machine;
 use proto::ZnodePath;
 use proto::limits::REAPER_ZNODES_PER_LOCK_MAX;
+use runtime::ContainerCleanup;
+use runtime::tasks::Tasks;
+use runtime::{blocking, clock};
+use storage::entry;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, info};
 
 use crate::election::leadership::while_leading;
 use crate::leader::Sequencer;
 use crate::node::RaftNode;
-use runtime::ContainerCleanup;
-use runtime::tasks::Tasks;
-use runtime::{blocking, clock};
-use storage::entry;
 
 /// The largest delay that the reaper makes up for by skipping pauses between deletions.
 const LATENESS_MADE_UP: Duration = Duration::from_millis(5);

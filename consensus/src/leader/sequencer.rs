@@ -24,6 +24,12 @@ use openraft::impls::OneshotResponder;
 use proto::limits::{
     BATCH_HOLD_MAX, LARGE_TRANSACTION_BYTES, SEQUENCER_QUEUE_BYTES_MAX, SEQUENCER_QUEUE_MAX,
 };
+use runtime::clock;
+use runtime::tasks::Tasks;
+use runtime::watch_channel;
+use storage::entry;
+use storage::raft::types::Batch;
+use storage::replica::{ApplyListener, Measurement, Replica};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tracing::debug;
 
@@ -35,12 +41,6 @@ use crate::leader::memory_limit::{Admitted, MemoryLimit};
 use crate::leader::pending_transactions::PendingTransactions;
 use crate::leader::window::{EntrySize, Window};
 use crate::node::RaftNode;
-use runtime::clock;
-use runtime::tasks::Tasks;
-use runtime::watch_channel;
-use storage::entry;
-use storage::raft::types::Batch;
-use storage::replica::{ApplyListener, Measurement, Replica};
 
 /// Pause after a rejected entry. A new leader's entries are usually rejected because no quorum has
 /// responded yet, which takes one round trip.

@@ -18,6 +18,10 @@ use machine::{Machine, Session};
 use openraft::async_runtime::WatchReceiver;
 use proto::limits::ENDING_ITEMS_MAX;
 use proto::{Attachment, SessionId};
+#[cfg(any(test, feature = "simulation"))]
+use runtime::injected_bugs::{Bug, is_injected};
+use runtime::watch_channel;
+use storage::entry;
 use tokio::time::Instant;
 use tracing::{debug, info};
 
@@ -26,10 +30,6 @@ use super::sequencer::{ProposalSender, Sequencer};
 use super::session_tracker::SessionTracker;
 use crate::election::leadership::{Leadership, while_leading};
 use crate::node::RaftNode;
-#[cfg(any(test, feature = "simulation"))]
-use runtime::injected_bugs::{Bug, is_injected};
-use runtime::watch_channel;
-use storage::entry;
 
 const EXPIRING: &str = "expiring session: no member has heard from its client within the timeout";
 

@@ -1,19 +1,19 @@
 //! Transfers leadership, so that the others need not wait for an election timeout.
 
-use proto::MemberId;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant as _, LinearizerOption, RaftMetrics, ServerState};
+use proto::MemberId;
 use proto::limits::LEADER_TRANSFER_TIMEOUT;
+#[cfg(any(test, feature = "simulation"))]
+use runtime::injected_bugs::{Bug, is_injected};
+use storage::raft::types::{LogId, TypeConfig};
 use tracing::{info, warn};
 
 use crate::apply::Raft;
 use crate::election::Election;
 use crate::recovery::close_terms::close_terms;
-#[cfg(any(test, feature = "simulation"))]
-use runtime::injected_bugs::{Bug, is_injected};
-use storage::raft::types::{LogId, TypeConfig};
 
 /// Transfers leadership, if this member leads and a voter has answered recently. The successor is
 /// the voter in sync with the most complete log. Returns when another member leads, or after

@@ -10,12 +10,12 @@ use futures_util::future::join_all;
 use proto::MemberId;
 use proto::limits::PEER_REPLY_TIMEOUT;
 use proto::peer::Announcement;
+use storage::raft::convert;
 use tokio::time::{sleep, timeout};
 
 use crate::Status;
 use crate::node::RaftNode;
 use crate::peer::Peers;
-use storage::raft::convert;
 
 /// Pause after an announcement that no leader has received.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);

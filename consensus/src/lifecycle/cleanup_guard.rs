@@ -10,16 +10,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::limits::DISK_CHECK_INTERVAL;
+use runtime::Fault;
+use runtime::metronome::Metronome;
 use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_NOW, utimensat};
+use storage::log::LogStore;
+use storage::offline::DataDirs;
 use tokio::time::sleep;
 use tracing::{debug, warn};
 
 use crate::apply::ApplyLock;
 use crate::node::RaftNode;
-use runtime::Fault;
-use runtime::metronome::Metronome;
-use storage::log::LogStore;
-use storage::offline::DataDirs;
 
 /// Pause between two refreshes of the timestamps. Cleanup jobs count in days.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(6 * 3_600);

@@ -4,10 +4,10 @@
 //! since the last start, and it wins until the log has caught up (`membership/file_edits.rs`). The
 //! edits are stored, so that they survive a restart.
 
+use storage::log::LogStore;
 use tracing::warn;
 
 use crate::membership::addresses::PeerAddresses;
-use storage::log::LogStore;
 
 /// Logs the members that a moved member has left behind.
 pub(super) fn report(addresses: &PeerAddresses) {

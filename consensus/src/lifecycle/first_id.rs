@@ -12,6 +12,10 @@ use std::time::Duration;
 
 use machine::Machine;
 use proto::ClusterId;
+use runtime::blocking;
+use runtime::log_limiter::LogLimiter;
+use runtime::{Config, Fault};
+use storage::offline::UnnumberedServer;
 use tokio::time::sleep;
 use tracing::info;
 
@@ -21,10 +25,6 @@ use crate::bootstrap::join::report;
 use crate::peer::TcpTransport;
 use crate::recovery::decision::{Situation, Step, decide};
 use crate::recovery::{Disk, PeerLogState};
-use runtime::blocking;
-use runtime::log_limiter::LogLimiter;
-use runtime::{Config, Fault};
-use storage::offline::UnnumberedServer;
 
 /// Pause between two requests to a voter that does not answer.
 const PAUSE: Duration = Duration::from_millis(100);

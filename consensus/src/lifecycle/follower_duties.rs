@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use runtime::tasks::Tasks;
 use tokio::runtime::Handle;
 
 use crate::forward::read_index::ReadIndex;
@@ -13,7 +14,6 @@ use crate::leader::Sequencer;
 use crate::lifecycle::start_raft::StartedRaft;
 use crate::node::RaftNode;
 use crate::peer::warm_up;
-use runtime::tasks::Tasks;
 
 /// Starts forwarding proposals, requesting read indexes and reporting session heartbeats. Also
 /// starts voter recovery, which needs a read index.

@@ -4,6 +4,11 @@ use std::sync::Arc;
 
 use machine::Machine;
 use proto::ClusterId;
+use runtime::Config;
+use runtime::tasks::Tasks;
+use runtime::watch_channel;
+use storage::disk_space::DiskSpace;
+use storage::replica::ApplyHook;
 
 use crate::election::Election;
 use crate::leader::disk_limit::{DiskLimit, DiskLimitTask};
@@ -15,11 +20,6 @@ use crate::leader::{
 };
 use crate::lifecycle::start_raft::StartedRaft;
 use crate::{ApplyListener, Status};
-use runtime::Config;
-use runtime::tasks::Tasks;
-use runtime::watch_channel;
-use storage::disk_space::DiskSpace;
-use storage::replica::ApplyHook;
 
 /// Members contact their leader at least once per tick. One that has missed this many ticks may
 /// have been stopped, and may come back with another build.

@@ -1,17 +1,17 @@
 //! Logs which peers are reachable while this member has no leader.
 
-use proto::MemberId;
 use std::sync::Arc;
 use std::time::Duration;
 
+use proto::MemberId;
 use proto::limits::PEER_REPLY_TIMEOUT;
+use runtime::watch_channel;
 use tokio::time::sleep;
 use tracing::{field, info, warn};
 
 use crate::Status;
 use crate::node::RaftNode;
 use crate::peer::Peers;
-use runtime::watch_channel;
 
 /// Time without a leader before the first report. Most elections take less.
 const FIRST_REPORT_AFTER: Duration = Duration::from_secs(5);

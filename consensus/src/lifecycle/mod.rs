@@ -52,6 +52,11 @@ use std::time::Instant;
 use machine::Machine;
 use parking_lot::Mutex;
 use proto::MemberId;
+use runtime::dedicated::DedicatedRuntime;
+use runtime::tasks::Tasks;
+use runtime::watch_channel;
+use runtime::{Config, Fault};
+use storage::replica::ApplyHook;
 use tokio::task::JoinHandle;
 use tracing::warn;
 
@@ -81,11 +86,6 @@ use crate::recovery::Readiness;
 use crate::status::StatusReporter;
 use crate::timeouts::AdaptiveTimeouts;
 use crate::{ApplyListener, Measurement, Status, TransferRefusal};
-use runtime::dedicated::DedicatedRuntime;
-use runtime::tasks::Tasks;
-use runtime::watch_channel;
-use runtime::{Config, Fault};
-use storage::replica::ApplyHook;
 
 /// A running member. Clients use its public parts until the last reference is dropped; `engine`
 /// ends at shutdown.

@@ -5,6 +5,9 @@ use std::sync::Arc;
 
 use proto::MemberId;
 use proto::server_line::{is_wildcard, with_brackets};
+use runtime::tasks::Tasks;
+use runtime::watch_channel;
+use runtime::{Config, Fault};
 use tonic::service::Routes;
 use tracing::{info, warn};
 
@@ -13,9 +16,6 @@ use crate::membership::addresses::PeerAddresses;
 use crate::membership::logged_nodes::host_of;
 use crate::node::RaftNode;
 use crate::peer::{self, PeerServiceParts, Transport};
-use runtime::tasks::Tasks;
-use runtime::watch_channel;
-use runtime::{Config, Fault};
 
 /// Serves the peers. A standalone server must not have any peers in its log.
 pub(super) async fn listen(

@@ -13,16 +13,16 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use machine::Machine;
-use tracing::warn;
-
-use crate::lifecycle::reconcile::is_log_old;
-use crate::peer::{TcpTransport, Transport};
 use runtime::{Config, Fault, durable};
 use storage::cluster_id::check_same_cluster;
 use storage::disk_space::{DiskSpace, StateSize};
 use storage::log::{Log, LogStore};
 use storage::offline::{DataDirs, log_link};
 use storage::state::{self, AppliedPosition, StateStore};
+use tracing::warn;
+
+use crate::lifecycle::reconcile::is_log_old;
+use crate::peer::{TcpTransport, Transport};
 
 /// The opened resources of a member.
 pub(crate) struct Resources {

@@ -6,6 +6,10 @@
 use std::sync::Arc;
 
 use proto::limits::{DRAIN_TIMEOUT, PEER_REPLY_TIMEOUT};
+use runtime::dedicated::DedicatedRuntime;
+use runtime::tasks::Tasks;
+use runtime::watch_channel;
+use storage::log::LogStore;
 use tokio::time::timeout;
 use tracing::warn;
 
@@ -15,10 +19,6 @@ use crate::forward::session_touches::TouchSender;
 use crate::leader;
 use crate::lifecycle::resources::CloseFuture;
 use crate::node::RaftNode;
-use runtime::dedicated::DedicatedRuntime;
-use runtime::tasks::Tasks;
-use runtime::watch_channel;
-use storage::log::LogStore;
 
 /// The parts that end at shutdown: Raft, the log and the background tasks.
 pub(super) struct Engine {

@@ -3,6 +3,19 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
+#[cfg(any(test, feature = "simulation"))]
+use runtime::injected_bugs::{Bug, is_injected};
+use runtime::tasks::Tasks;
+use runtime::watch_channel;
+use runtime::{Config, Fault};
+use storage::disk_space::StateSize;
+use storage::log::{CheckedLog, LogStore};
+use storage::offline::DataDirs;
+use storage::replica::{ApplyHook, Replica};
+use storage::state::digest::MarkerDigests;
+use storage::state::durable::DurablePosition;
+use storage::state::{collect_garbage, reclaim_space};
+
 use crate::apply::{Applier, ApplyFailure, ApplyLock, Raft};
 use crate::compaction::LogCompaction;
 use crate::election::Election;
@@ -17,18 +30,6 @@ use crate::node::RaftNode;
 use crate::peer::{self, Peers};
 use crate::recovery::Readiness;
 use crate::{ApplyListener, Status};
-#[cfg(any(test, feature = "simulation"))]
-use runtime::injected_bugs::{Bug, is_injected};
-use runtime::tasks::Tasks;
-use runtime::watch_channel;
-use runtime::{Config, Fault};
-use storage::disk_space::StateSize;
-use storage::log::{CheckedLog, LogStore};
-use storage::offline::DataDirs;
-use storage::replica::{ApplyHook, Replica};
-use storage::state::digest::MarkerDigests;
-use storage::state::durable::DurablePosition;
-use storage::state::{collect_garbage, reclaim_space};
 
 /// The result of starting Raft, from which the later steps of a start take their handles.
 pub(super) struct StartedRaft {

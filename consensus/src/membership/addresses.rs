@@ -19,15 +19,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use proto::{MemberId, log};
-
-use super::file_edits::FileEdits;
-use super::logged_nodes::{LoggedNodes, has_server_lines, host_of, logged_address, nodes_of, parse_node};
 use proto::server_list::ServerList;
+use proto::{MemberId, log};
 #[cfg(any(test, feature = "simulation"))]
 use runtime::injected_bugs::{Bug, is_injected};
 use runtime::watch_channel;
 use storage::raft::types::StoredMembership;
+
+use super::file_edits::FileEdits;
+use super::logged_nodes::{LoggedNodes, has_server_lines, host_of, logged_address, nodes_of, parse_node};
 
 /// The peer addresses of all members. Clones share them.
 #[derive(Clone, Debug)]

@@ -11,11 +11,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use proto::MemberId;
 use proto::peer::Announcement;
+use proto::server_list::ServerList;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::change_obstacle::ChangeObstacle;
-use proto::server_list::ServerList;
 
 /// What the members have announced to this one.
 #[derive(Debug, Default)]

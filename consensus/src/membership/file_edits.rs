@@ -15,14 +15,14 @@
 //! third line wins. With `x y`, the member has moved and leaves the third member behind. But if the
 //! file is unchanged and the log has `a b z`, the log wins.
 
-use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 
+use proto::MemberId;
 use proto::log;
 use proto::server_line::ServerLine;
+use proto::server_list::ServerList;
 
 use super::logged_nodes::{LoggedNodes, logged_address, parse_node};
-use proto::server_list::ServerList;
 
 /// The lines of the file, and the members for which they override the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

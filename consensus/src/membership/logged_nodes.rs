@@ -1,11 +1,10 @@
 //! Reads the addresses and server lines that a membership entry of the log contains.
 
-use proto::MemberId;
 use std::collections::BTreeMap;
 
 use openraft::BasicNode;
+use proto::MemberId;
 use proto::server_line::{ServerLine, is_wildcard};
-
 use storage::raft::types::{Membership, StoredMembership};
 
 /// What the log has for each member: a server line, or only `host:port`.

@@ -14,6 +14,7 @@ use futures_util::future::join_all;
 use proto::limits::DIGEST_TIMEOUT;
 use proto::peer::{ComparisonReport, DigestRequest, MarkerRequest};
 use proto::{MemberId, Zxid};
+use storage::state::digest::{DigestResult, Marker, StateDigest};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::Code;
 use tracing::error;
@@ -23,7 +24,6 @@ use crate::leader;
 use crate::node::RaftNode;
 use crate::peer::Peers;
 use crate::{LeaderRequestError, Role};
-use storage::state::digest::{DigestResult, Marker, StateDigest};
 
 /// How often the leader compares the members. Each comparison makes every member read its whole
 /// state.

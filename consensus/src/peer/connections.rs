@@ -16,6 +16,12 @@ use proto::peer::ensemble_client::EnsembleClient;
 use proto::peer::raft_client::RaftClient;
 use proto::peer::recollection_client::RecollectionClient;
 use proto::peer::{AppendRequest, LogStateReply, LogStateRequest, ReadIndexRequest};
+use runtime::Config;
+use runtime::log_limiter::LogLimiter;
+use runtime::watch_channel;
+use storage::cluster_id::KnownClusterId;
+use storage::incarnations::Incarnation;
+use storage::log::{LogStart, LogStore};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -38,12 +44,6 @@ use crate::peer::receive_snapshot::SnapshotSlot;
 use crate::peer::reopen::ReopeningConnection;
 use crate::peer::transport::{PeerChannel, Transport};
 use crate::timeouts::AdaptiveTimeouts;
-use runtime::Config;
-use runtime::log_limiter::LogLimiter;
-use runtime::watch_channel;
-use storage::cluster_id::KnownClusterId;
-use storage::incarnations::Incarnation;
-use storage::log::{LogStart, LogStore};
 
 /// The other members and the connections to them. Clones share them.
 #[derive(Clone, Debug)]

@@ -16,10 +16,6 @@
 
 use openraft::raft::AppendEntriesRequest;
 use proto::{MemberId, peer};
-use tonic::{Code, Status};
-use tracing::error;
-
-use super::message;
 #[cfg(any(test, feature = "simulation"))]
 use runtime::injected_bugs::{Bug, has_any, is_injected};
 use storage::lineage::{AnnouncedCommit, Differences, HashedLogId, Lineage};
@@ -27,6 +23,10 @@ use storage::log::{LogStore, LogView};
 use storage::raft::convert;
 use storage::raft::types::{Entry, LogId, TypeConfig, Vote};
 use storage::state::AppliedPosition;
+use tonic::{Code, Status};
+use tracing::error;
+
+use super::message;
 
 /// Compares this member's lineage with those of its peers. Clones share what it has found.
 #[derive(Clone, Debug)]

@@ -16,6 +16,10 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::raft::AppendEntriesRequest;
 use proto::MemberId;
 use proto::limits::HEARTBEATS_IN_FLIGHT_MAX;
+#[cfg(any(test, feature = "simulation"))]
+use runtime::injected_bugs::{Bug, is_injected};
+use runtime::watch_channel;
+use storage::raft::types::Vote;
 use tokio::task::unconstrained;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
@@ -23,10 +27,6 @@ use crate::apply::Raft;
 use crate::election::leadership::Leadership;
 use crate::peer::Peers;
 use crate::peer::client::PeerClient;
-#[cfg(any(test, feature = "simulation"))]
-use runtime::injected_bugs::{Bug, is_injected};
-use runtime::watch_channel;
-use storage::raft::types::Vote;
 
 /// Rounds of heartbeats after a broken stream. The first can still hit the closed connection, or a
 /// proxy that is restarting.

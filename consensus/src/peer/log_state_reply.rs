@@ -5,18 +5,18 @@
 //! *commit probe* asks for the last committed entry, so that a peer with a restored disk does not
 //! outvote it.
 
-use proto::MemberId;
 use std::collections::BTreeSet;
 
 use proto::ClusterId;
+use proto::MemberId;
 use proto::peer::{LastCommitReply, LastCommitRequest, LogStateReply};
+use storage::lineage::HashedLogId;
+use storage::log::LogStore;
+use storage::raft::convert;
 
 use super::Peers;
 use super::identity::MemberIdentity;
 use crate::apply::Raft;
-use storage::lineage::HashedLogId;
-use storage::log::LogStore;
-use storage::raft::convert;
 
 /// Answers a log state query. Returns `None` if Raft has stopped.
 pub(crate) async fn describe(

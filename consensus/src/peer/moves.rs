@@ -3,10 +3,10 @@
 use futures_util::future::join_all;
 use proto::MemberId;
 use proto::peer::LogStateReply;
+use storage::incarnations::Incarnation;
 use tracing::info;
 
 use crate::peer::connections::Peers;
-use storage::incarnations::Incarnation;
 
 /// Runs until this member stops.
 pub(crate) async fn follow(peers: Peers) {

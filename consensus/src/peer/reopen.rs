@@ -13,14 +13,14 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use proto::limits::PEER_KEEP_ALIVE_TIMEOUT;
+#[cfg(any(test, feature = "simulation"))]
+use runtime::injected_bugs::{Bug, is_injected};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 use tonic::codegen::StdError;
 use tonic::{Code, Status};
 
 use crate::peer::transport::{PeerChannel, PeerConnection, Request, Response};
-#[cfg(any(test, feature = "simulation"))]
-use runtime::injected_bugs::{Bug, is_injected};
 
 /// The age below which a connection is kept. The right member rejects calls too, for example those
 /// of a member with an empty disk, and each new connection costs a lookup and a handshake.

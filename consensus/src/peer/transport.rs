@@ -9,6 +9,10 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use proto::MemberId;
 use proto::limits::{LISTEN_BACKLOG, PEER_KEEP_ALIVE_TIMEOUT, PEER_RESET_STREAMS_MAX};
+use runtime::Fault;
+use runtime::log_limiter::LogLimiter;
+use runtime::socket;
+use runtime::tasks::Tasks;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tokio_stream::wrappers::ReceiverStream;
@@ -21,10 +25,6 @@ use tracing::error;
 use crate::peer::handshake::{Connector, PeerHandshake, accept_all};
 use crate::peer::resolver::Resolver;
 use crate::peer::tcp_connector::TcpConnector;
-use runtime::Fault;
-use runtime::log_limiter::LogLimiter;
-use runtime::socket;
-use runtime::tasks::Tasks;
 
 /// Interval of the keep-alive requests on an outgoing connection. A member that has lost power
 /// sends no reset, and the operating system notices that only while it has bytes to deliver.

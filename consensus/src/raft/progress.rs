@@ -1,11 +1,10 @@
 //! Determines which followers respond to the leader, and which are in sync with it.
 
-use proto::MemberId;
 use std::time::Duration;
 
 use openraft::{Instant as _, RaftMetrics};
+use proto::MemberId;
 use proto::limits;
-
 use storage::raft::types::TypeConfig;
 
 /// Whether a member has responded to the leader within `silence_max`. `metrics` are the leader's,

@@ -1,9 +1,9 @@
 //! Computes what a majority of the voters agrees on, as pure functions.
 
-use proto::MemberId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use proto::MemberId;
 use storage::raft::types::Membership;
 
 /// The sets of voters: one, or two during a joint membership. A quorum is a majority of each.

@@ -7,9 +7,9 @@
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::RaftError;
 use openraft::raft::{VoteRequest, VoteResponse};
+use storage::raft::types::{LogId, TypeConfig, vote_for_nobody};
 
 use crate::apply::Raft;
-use storage::raft::types::{LogId, TypeConfig, vote_for_nobody};
 
 /// Promises not to vote in any term up to `term`, and neither to follow nor to be a leader of an
 /// older term. The promise is durable on return. Returns this member's resulting term.

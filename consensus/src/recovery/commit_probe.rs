@@ -10,21 +10,21 @@
 //! With intact disks, such a member could not have won anyway. The only cost is a short wait for a
 //! voter that does not answer.
 
-use proto::MemberId;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use proto::MemberId;
 use proto::limits::COMMIT_PROBE_TIMEOUT;
+#[cfg(any(test, feature = "simulation"))]
+use runtime::injected_bugs;
+use storage::raft::types::LogId;
 use tokio::time::Instant;
 
 use crate::raft::quorum::VoterSets;
 use crate::timeouts::AdaptiveTimeouts;
-#[cfg(any(test, feature = "simulation"))]
-use runtime::injected_bugs;
-use storage::raft::types::LogId;
 
 /// What the peers have answered since this member's start. Clones share it.
 #[derive(Clone, Debug)]

@@ -18,16 +18,16 @@
 //!
 //! `docs/internals/membership.md` explains the rules.
 
-use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::ClusterId;
-
-use crate::NotReadyReason;
-use crate::recovery::{Disk, RecoveryAssessment, assess};
+use proto::MemberId;
 #[cfg(any(test, feature = "simulation"))]
 use runtime::injected_bugs::{Bug, is_injected};
 use storage::incarnations::Incarnation;
+
+use crate::NotReadyReason;
+use crate::recovery::{Disk, RecoveryAssessment, assess};
 
 /// Everything that the decision depends on.
 #[derive(Clone, Debug, Default)]

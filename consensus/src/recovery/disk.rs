@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use proto::{ClusterId, MemberId};
-
-use crate::recovery::PeerLogState;
 use storage::incarnations::{Incarnation, IncarnationTable};
 use storage::raft::types::LogId;
 use storage::raft::types::is_bootstrap_log;
+
+use crate::recovery::PeerLogState;
 
 /// What a member says about its disk.
 #[derive(Clone, Debug, Default)]

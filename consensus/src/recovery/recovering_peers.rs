@@ -1,11 +1,11 @@
 //! Tracks which peers are recovering their votes, and so must not receive leadership.
 
-use proto::MemberId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use proto::MemberId;
 use tokio::time::Instant;
 
 /// How long a peer counts as recovering after its last recovery request: several times the interval

@@ -28,6 +28,10 @@ use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use proto::limits::VOTE_TIMEOUT_MAX;
 use proto::peer::NewLog;
+#[cfg(any(test, feature = "simulation"))]
+use runtime::injected_bugs::{Bug, is_injected};
+use storage::log::LogStore;
+use storage::raft::types::{LogId, TypeConfig, is_bootstrap_log};
 use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
 
@@ -35,10 +39,6 @@ use super::assessment::RecoveryAssessment;
 use super::close_terms::close_terms;
 use crate::apply::Raft;
 use crate::timeouts::AdaptiveTimeouts;
-#[cfg(any(test, feature = "simulation"))]
-use runtime::injected_bugs::{Bug, is_injected};
-use storage::log::LogStore;
-use storage::raft::types::{LogId, TypeConfig, is_bootstrap_log};
 
 /// How long to wait for a change of Raft's metrics before the time is checked again.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);

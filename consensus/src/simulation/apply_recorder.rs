@@ -8,14 +8,14 @@ use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use proto::{SessionId, Zxid};
+use runtime::invariant_checker::InvariantChecker;
+use storage::state;
 use tokio::sync::mpsc;
 
 use super::builds::LEVELS_RAISED;
 use crate::ApplyListener;
 use crate::apply::Raft;
 use crate::lifecycle::Member;
-use runtime::invariant_checker::InvariantChecker;
-use storage::state;
 
 /// Number of log entries between two digests of the whole state.
 const DIGEST_INTERVAL: u64 = 64;

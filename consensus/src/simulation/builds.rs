@@ -5,12 +5,12 @@
 
 use std::time::Duration;
 
-use machine::{FeatureLevel, Machine};
+use machine::FeatureLevel;
 use parking_lot::Mutex;
 
-use super::cluster::SimCluster;
 use runtime::FeatureLevelConfig;
 use runtime::injected_bugs::Bug;
+use runtime::invariant_checker::InvariantChecker;
 use runtime::rng::SimRng;
 
 /// Name of the event that a member has applied a raise beyond the previous build.
@@ -27,6 +27,21 @@ pub(super) struct MemberBuild {
     /// Whether the member has run a newer build before. The leader may not have noticed the
     /// downgrade yet and raise the feature level, which stops this member.
     is_downgrade: bool,
+}
+
+impl MemberBuild {
+    /// Whether the others refuse the member until it runs the newer build: it was downgraded just
+    /// before the feature level was raised, or has been added since.
+    pub(super) fn needs_upgrade(self, checker: &InvariantChecker) -> bool {
+        self.newest == PREVIOUS && checker.has_recorded(LEVELS_RAISED)
+    }
+
+    /// Whether the member stopped with `fault` because its build is too old. Either it was
+    /// downgraded just before the feature level was raised, or it `is_new` in an ensemble that
+    /// bootstrapped before it had connected.
+    pub(super) fn explains(self, fault: &str, is_new: bool) -> bool {
+        fault.contains("feature level") && (is_new || self.is_downgrade)
+    }
 }
 
 impl Default for MemberBuild {
@@ -85,14 +100,20 @@ impl BuildSchedule {
 
     /// Chooses the build of a starting member. Once the feature level has been raised, that is
     /// always the current build.
-    pub(super) fn next_build(&self, cluster: &SimCluster, member: u64, last: MemberBuild) -> MemberBuild {
+    pub(super) fn next_build(
+        &self,
+        last: MemberBuild,
+        is_voter: bool,
+        checker: &InvariantChecker,
+        rng: &SimRng,
+    ) -> MemberBuild {
         let mix = *self.0.lock();
         let is_previous = mix.previous_per_thousand > 0
-            && (mix.among_voters || member > cluster.voters)
-            && cluster.checker.now() < mix.previous_until
-            && cluster.rng.chance(mix.previous_per_thousand)
+            && (mix.among_voters || !is_voter)
+            && checker.now() < mix.previous_until
+            && rng.chance(mix.previous_per_thousand)
             && !last.is_downgrade
-            && !cluster.is_level_raised();
+            && !checker.has_recorded(LEVELS_RAISED);
 
         if is_previous {
             return MemberBuild { newest: PREVIOUS, is_downgrade: last.newest > PREVIOUS };
@@ -112,25 +133,5 @@ impl BuildSchedule {
             raise_after,
             release: "simulated",
         }
-    }
-}
-
-impl SimCluster {
-    fn is_level_raised(&self) -> bool {
-        self.checker.has_recorded(LEVELS_RAISED)
-    }
-
-    /// Whether the others refuse a member until it runs the newer build: it was downgraded just
-    /// before the feature level was raised, or has been added since.
-    pub(super) fn needs_upgrade(&self, member: u64) -> bool {
-        self.sim_members.lock()[&member].build.newest == PREVIOUS && self.is_level_raised()
-    }
-
-    /// Whether a member stopped because its build is too old. Either it was downgraded just before
-    /// the feature level was raised, or the ensemble bootstrapped before the member had connected.
-    pub(super) fn has_too_old_build(&self, member: u64, fault: &str) -> bool {
-        let is_new =
-            self.running(member).is_some_and(|running| running.consensus.read(Machine::cluster).is_none());
-        fault.contains("feature level") && (is_new || self.sim_members.lock()[&member].build.is_downgrade)
     }
 }

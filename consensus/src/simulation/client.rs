@@ -20,6 +20,8 @@ use machine::{Machine, Outcome, WatchChange, WatchKind};
 use parking_lot::Mutex;
 use proto::op::flags::{EPHEMERAL_SEQUENTIAL, PERSISTENT, SEQUENTIAL};
 use proto::{OpCode, Reply, ZnodePath};
+use runtime::injected_bugs::Bug;
+use runtime::rng::SimRng;
 use tokio::time::{sleep, timeout};
 
 use super::client_connection::{ClientConnection, REPLY_TIMEOUT, SessionClient};
@@ -27,8 +29,6 @@ use super::cluster::{RunningMember, SimCluster};
 use super::configuration::draw_session_timeout;
 use super::requests::{create, delete, multi_operation, read_children, read_number, set};
 use crate::Proposal;
-use runtime::injected_bugs::Bug;
-use runtime::rng::SimRng;
 
 /// The writes of a client and their known outcomes.
 #[derive(Default)]

@@ -20,10 +20,9 @@ use proto::{MemberId, Zxid};
 
 use super::apply_recorder::{ApplyRecorder, check_leaders, state_check};
 use super::builds::{BuildSchedule, MemberBuild};
-use super::configuration::Distances;
 pub(crate) use super::member::RunningMember;
 use super::member::SimMember;
-use super::operator::files::server_list;
+use super::server_lines::server_list;
 use super::workload::{MemberHandle, Workload};
 use crate::lifecycle::Member;
 use crate::lifecycle::reconcile::is_log_old;
@@ -83,6 +82,13 @@ pub(crate) struct SimCluster {
     pub(super) connections: AtomicU64,
     /// Tells the clients to stop.
     pub(crate) is_over: AtomicBool,
+}
+
+/// The network round-trip times without faults.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Distances {
+    pub(super) between_voters: Duration,
+    pub(super) to_observers: Duration,
 }
 
 impl SimCluster {
@@ -177,7 +183,8 @@ impl SimCluster {
                 self.rng.next_u64(),
             );
             sim_member.process = Some(process.clone());
-            sim_member.build = self.builds.next_build(&self, member, sim_member.build);
+            sim_member.build =
+                self.builds.next_build(sim_member.build, member <= self.voters, &self.checker, &self.rng);
             sim_member.repair_disks();
             (process, sim_member.log.clone(), sim_member.state.clone(), sim_member.has_unrelated_volumes)
         };
@@ -455,9 +462,11 @@ impl SimCluster {
                 continue;
             }
 
+            let build = self.sim_members.lock()[&member].build;
+
             // Raft is running. The member still needs a restart if its build has become too old.
             let Err(fatal) = stopped else {
-                if self.needs_upgrade(member) {
+                if build.needs_upgrade(&self.checker) {
                     self.checker.record("members upgraded", &[member]);
                     self.crash(member);
                     self.start_later(member);
@@ -466,7 +475,8 @@ impl SimCluster {
             };
 
             // Raft has stopped, which is a violation unless an injected fault explains it.
-            if !self.has_failed(member) && !self.has_too_old_build(member, &fatal.to_string()) {
+            let is_new = running.consensus.read(machine::Machine::cluster).is_none();
+            if !self.has_failed(member) && !build.explains(&fatal.to_string(), is_new) {
                 self.checker.report_violation(&format!("member {member} has stopped: {fatal}"));
             }
             self.checker.record("members stopped by a fault", &[member]);

@@ -2,17 +2,11 @@
 
 use std::time::Duration;
 
-use super::cluster::SimCluster;
-use crate::peer::simulated::NetworkFaults;
 use runtime::ElectionTimeouts;
 use runtime::rng::SimRng;
 
-/// The network round-trip times without faults.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Distances {
-    pub(super) between_voters: Duration,
-    pub(super) to_observers: Duration,
-}
+use super::cluster::{Distances, SimCluster};
+use crate::peer::simulated::NetworkFaults;
 
 impl SimCluster {
     /// Draws the election timeouts, `tickTime`, `syncLimit` and the distances.

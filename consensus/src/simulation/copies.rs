@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::MemberId;
-use tokio::time::sleep;
-
-use super::cluster::{RunningMember, SimCluster};
 use storage::log::simulated::SimLogDisk;
 use storage::offline::Restart;
 use storage::raft::invariants::lowest_term;
 use storage::state::simulated::SimStateDisk;
+use tokio::time::sleep;
+
+use super::cluster::{RunningMember, SimCluster};
 
 /// The interval at which the logs of serving members are compared.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
+use runtime::ElectionTimeouts;
+use runtime::injected_bugs::Bug;
+use runtime::rng::SimRng;
 use tokio::time::sleep;
 
 use super::cluster::SimCluster;
 use super::run::{SimResult, record_run, supervise};
 use super::workload::{SimContext, Workload};
-use runtime::ElectionTimeouts;
-use runtime::injected_bugs::Bug;
-use runtime::rng::SimRng;
 
 /// Bugs that `make simulate-sessions SIMULATION=recurring` finds: a session ends too early, or too
 /// late.

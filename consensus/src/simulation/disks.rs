@@ -1,8 +1,9 @@
 //! Loses, damages, slows and repairs the disks of simulated members.
 
+use storage::{log, state};
+
 use super::cluster::SimCluster;
 use super::member::SimMember;
-use storage::{log, state};
 
 impl SimCluster {
     /// Whether the ensemble tolerates the loss of this member's disk. The voters that do not have

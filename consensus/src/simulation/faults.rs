@@ -10,15 +10,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use runtime::injected_bugs::Bug;
+use runtime::rng::SimRng;
+use runtime::sim_process::TaskGroup;
+use runtime::spawn_unowned;
 use tokio::time::{Instant, sleep};
 
 use super::cluster::SimCluster;
 use super::link_faults;
 use crate::peer::simulated::NetworkFaults;
-use runtime::injected_bugs::Bug;
-use runtime::rng::SimRng;
-use runtime::sim_process::TaskGroup;
-use runtime::spawn_unowned;
 
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -14,13 +14,13 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use machine::Machine;
+use runtime::sim_process::TaskGroup;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::client_connection::SessionClient;
 use super::cluster::{RunningMember, SimCluster};
 use super::faults::end_faults;
 use super::lock_holders::{LockHolders, MOVING_TIMEOUT, STAYING_TIMEOUT};
-use runtime::sim_process::TaskGroup;
 
 /// The time that the ensemble gets to adapt to a fault, for example by electing another leader. A
 /// majority must answer a write within this time plus `syncLimit` and [`snapshot_time`].

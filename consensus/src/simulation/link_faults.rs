@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use runtime::spawn_unowned;
 use tokio::time::{sleep, timeout};
 
 use super::client_connection::SessionClient;
@@ -14,7 +15,6 @@ use super::cluster::SimCluster;
 use super::view_oracles::check_read_index;
 use crate::Role;
 use crate::peer::simulated::Lookups;
-use runtime::spawn_unowned;
 
 /// How long replies are held at most. After two seconds their connections would be closed.
 const HOLD_MAX: Duration = Duration::from_millis(1_700);

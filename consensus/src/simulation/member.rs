@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::apply_recorder::ApplyRecorder;
-use super::builds::MemberBuild;
-use super::operator::files::SimFile;
-use crate::Consensus;
 use runtime::sim_process::SimProcess;
 use storage::{log, state};
+
+use super::apply_recorder::ApplyRecorder;
+use super::builds::MemberBuild;
+use super::server_lines::SimFile;
+use crate::Consensus;
 
 /// How long a member may need after a pause to notice what it has missed.
 const WAKE_UP_TIME: Duration = Duration::from_millis(500);

@@ -44,6 +44,7 @@ mod requests;
 mod run;
 mod scenarios;
 mod seed_runner;
+mod server_lines;
 mod view_oracles;
 mod workload;
 

@@ -9,6 +9,11 @@ use std::time::Duration;
 
 use machine::Machine;
 use openraft::async_runtime::WatchReceiver;
+use runtime::injected_bugs::Bug;
+use runtime::invariant_checker::{EventCounts, InvariantChecker};
+use runtime::rng::SimRng;
+use runtime::spawn_unowned;
+use runtime::tiny_stores::has_tiny_stores;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::client::{Client, ClientHistory};
@@ -19,11 +24,6 @@ use super::lasting_faults;
 use super::operator::{membership_changes, rolling_edit};
 use super::view_oracles;
 use super::workload::{NoWorkload, SimContext, Workload};
-use runtime::injected_bugs::Bug;
-use runtime::invariant_checker::{EventCounts, InvariantChecker};
-use runtime::rng::SimRng;
-use runtime::spawn_unowned;
-use runtime::tiny_stores::has_tiny_stores;
 
 /// How long the ensemble may take to recover after the last fault.
 const RECOVERY_MAX: Duration = Duration::from_secs(40);
@@ -108,7 +108,7 @@ async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>, w
     }
 
     cluster.builds.draw(&rng);
-    if !cluster.workload.has_older_builds() {
+    if !cluster.workload.has_previous_build() {
         cluster.builds.use_only_current();
     }
     if bug == Some(Bug::RaiseIgnoresObservers) {

@@ -18,12 +18,12 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-
-use super::run::SimResult;
 use runtime::injected_bugs::Bug;
 use runtime::invariant_checker;
 use runtime::invariant_checker::EventCounts;
 use runtime::lower_priority;
+
+use super::run::SimResult;
 
 /// The interval between two progress reports.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);

@@ -10,12 +10,12 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use machine::{Applied, Machine};
 use proto::{MemberId, Zxid};
+use runtime::rng::SimRng;
+use runtime::sim_process::{SimProcess, TaskGroup};
 use tokio::task::JoinHandle;
 
 use super::cluster::SimCluster;
 use crate::{ApplyListener, Consensus, Measurement};
-use runtime::rng::SimRng;
-use runtime::sim_process::{SimProcess, TaskGroup};
 
 /// A workload on the members of one simulation.
 pub trait Workload: Send + Sync {
@@ -32,8 +32,8 @@ pub trait Workload: Send + Sync {
     /// Called when the member process has ended.
     fn member_stopped(&self, member: MemberId);
 
-    /// Whether members may start with a build from before feature levels, and be upgraded later.
-    fn has_older_builds(&self) -> bool {
+    /// Whether members may start with the previous build, and be upgraded later.
+    fn has_previous_build(&self) -> bool {
         true
     }
 

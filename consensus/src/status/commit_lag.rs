@@ -5,11 +5,11 @@
 
 use std::time::Duration;
 
+#[cfg(any(test, feature = "simulation"))]
+use runtime::injected_bugs::{Bug, is_injected};
 use tokio::time::Instant;
 
 use crate::raft::progress::Pace;
-#[cfg(any(test, feature = "simulation"))]
-use runtime::injected_bugs::{Bug, is_injected};
 
 /// Tracks the position up to which this member has applied the log.
 ///

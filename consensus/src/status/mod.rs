@@ -16,11 +16,11 @@ use std::time::Instant;
 
 use proto::server_line::ServerLine;
 use proto::{ClusterId, MemberId};
+use storage::offline::Restart;
 
 use crate::election::stall::Work;
 use crate::raft::progress::Pace;
 use crate::recovery::NotReadyReason;
-use storage::offline::Restart;
 
 pub(crate) use reporter::StatusReporter;
 

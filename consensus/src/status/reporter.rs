@@ -17,6 +17,13 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::{RaftMetrics, ServerState};
 use proto::MemberId;
+#[cfg(any(test, feature = "simulation"))]
+use runtime::injected_bugs::{Bug, is_injected};
+use runtime::watch_channel;
+use storage::lineage::Differences;
+use storage::log::LogStore;
+use storage::offline::Restart;
+use storage::raft::types::{LogId, StoredMembership, TypeConfig};
 use tokio::time::Instant;
 use tracing::error;
 
@@ -33,13 +40,6 @@ use crate::membership::feature_levels::FeatureLevels;
 use crate::membership::logged_nodes;
 use crate::raft::progress::Pace;
 use crate::recovery::Readiness;
-#[cfg(any(test, feature = "simulation"))]
-use runtime::injected_bugs::{Bug, is_injected};
-use runtime::watch_channel;
-use storage::lineage::Differences;
-use storage::log::LogStore;
-use storage::offline::Restart;
-use storage::raft::types::{LogId, StoredMembership, TypeConfig};
 
 type Metrics = RaftMetrics<TypeConfig>;
 

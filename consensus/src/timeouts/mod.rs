@@ -25,12 +25,12 @@ use std::time::Duration;
 
 use proto::MemberId;
 use proto::limits::PEER_REPLY_TIMEOUT;
-
-use crate::timeouts::recent_delays::RecentDelays;
-use crate::timeouts::round_trips::RoundTrips;
 use runtime::ElectionTimeouts;
 #[cfg(any(test, feature = "simulation"))]
 use runtime::injected_bugs::{Bug, is_injected};
+
+use crate::timeouts::recent_delays::RecentDelays;
+use crate::timeouts::round_trips::RoundTrips;
 
 /// Round trips from a reset to the next heartbeat: the reset itself, TCP, the handshakes, the call.
 const ROUND_TRIPS_PER_RECONNECT: u32 = 5;

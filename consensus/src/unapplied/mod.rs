@@ -34,13 +34,13 @@ use openraft::LogIdOptionExt;
 use parking_lot::Mutex;
 use proto::SessionId;
 use proto::request::Read;
+use runtime::read_barrier::ReadBarrier;
+use storage::log::LogView;
+use storage::raft::types::{LogId, Payload};
 use tokio::time::Instant;
 
 use self::footprint::Footprint;
 use crate::timeouts::AdaptiveTimeouts;
-use runtime::read_barrier::ReadBarrier;
-use storage::log::LogView;
-use storage::raft::types::{LogId, Payload};
 
 /// The entries whose writes a client of another member may have seen. Clones share them.
 #[derive(Clone, Debug)]

@@ -10,13 +10,13 @@ use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 use parking_lot::Mutex;
 use proto::ClusterId;
+use runtime::Fault;
+use runtime::watch_channel;
 use tracing::info;
 
 use crate::entry;
 use crate::raft::types::{Batch, Entry};
 use crate::replica::ApplyHook;
-use runtime::Fault;
-use runtime::watch_channel;
 
 /// The cluster id, as far as this member knows it. Clones share it.
 #[derive(Clone, Debug)]

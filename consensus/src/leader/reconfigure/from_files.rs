@@ -12,7 +12,11 @@ use std::time::Duration;
 use machine::Machine;
 use openraft::{BasicNode, ChangeMembers};
 use proto::peer::Announcement;
+use proto::server_list::ServerList;
 use proto::{MemberId, Text};
+use storage::entry;
+use storage::raft::convert;
+use storage::raft::types::StoredMembership;
 use tokio::time::Instant;
 use tracing::{error, info};
 
@@ -21,10 +25,6 @@ use super::{ReconfigError, Reconfigurer};
 use crate::membership::logged_nodes::{has_server_lines, nodes_of};
 use crate::node::RaftNode;
 use crate::raft::progress::is_responding;
-use proto::server_list::ServerList;
-use storage::entry;
-use storage::raft::convert;
-use storage::raft::types::StoredMembership;
 
 /// How often the leader plans again without an announcement, because members catch up or vanish.
 const PLAN_INTERVAL: Duration = Duration::from_millis(200);

@@ -33,7 +33,12 @@ use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::{BasicNode, ChangeMembers, Precondition, RaftMetrics};
 use proto::limits::{LEADER_TRANSFER_TIMEOUT, MEMBER_REMOVAL_TIMEOUT};
 use proto::server_line::ServerLine;
+use proto::server_list::ServerList;
 use proto::{ClusterId, MemberId, Text};
+#[cfg(any(test, feature = "simulation"))]
+use runtime::injected_bugs::{Bug, is_injected};
+use storage::entry;
+use storage::raft::types::{LogId, Membership, TypeConfig};
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{info, warn};
 
@@ -43,11 +48,6 @@ use crate::leader::{FeatureLevelRaise, Sequencer, transfer};
 use crate::membership::logged_nodes;
 use crate::membership::logged_nodes::has_server_lines;
 use crate::node::RaftNode;
-use proto::server_list::ServerList;
-#[cfg(any(test, feature = "simulation"))]
-use runtime::injected_bugs::{Bug, is_injected};
-use storage::entry;
-use storage::raft::types::{LogId, Membership, TypeConfig};
 
 /// How often the leader checks whether members are in sync, or an earlier membership change is
 /// complete.

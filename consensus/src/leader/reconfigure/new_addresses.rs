@@ -11,11 +11,11 @@
 
 use proto::MemberId;
 use proto::server_line::ServerLine;
+use proto::server_list::ServerList;
 
 use super::plan::{MemberView, Step};
 use crate::membership::file_edits::has_same_addresses;
 use crate::membership::logged_nodes::{LoggedNodes, logged_address, parse_node};
-use proto::server_list::ServerList;
 
 /// What an edited file says about one member.
 #[derive(Clone, Copy)]

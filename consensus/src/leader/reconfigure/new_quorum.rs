@@ -9,11 +9,11 @@ use futures_util::future::join_all;
 use proto::MemberId;
 use proto::limits::RECONFIG_SYNC_TIMEOUT;
 use proto::server_line::ServerLine;
+use storage::raft::types::Membership;
 use tokio::time::{Instant, sleep};
 
 use super::{CHECK_INTERVAL, ReconfigError, Reconfigurer};
 use crate::raft::progress::is_responding;
-use storage::raft::types::Membership;
 
 impl Reconfigurer {
     /// Whether a majority of the current voters is reachable at the new addresses. The old

@@ -14,14 +14,14 @@
 //! After the first `reconfig` request, the log overrules the files. They can then only change
 //! addresses, and add observers that are not published.
 
-use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 
+use proto::MemberId;
 use proto::server_line::ServerLine;
+use proto::server_list::ServerList;
 
 use crate::membership::change_obstacle::ChangeObstacle;
 use crate::membership::logged_nodes::LoggedNodes;
-use proto::server_list::ServerList;
 
 /// The leader's view of the members.
 #[derive(Clone, Debug, Default)]

@@ -21,6 +21,12 @@ use machine::{Applied, Command, Machine, Outcome, Session};
 use parking_lot::Mutex;
 use proto::peer::{LastSeen, TouchReply, Touches};
 use proto::{Attachment, MemberId, SessionId};
+use runtime::Config;
+#[cfg(any(test, feature = "simulation"))]
+use runtime::injected_bugs::{Bug, is_injected};
+use runtime::watch_channel;
+use storage::raft::convert::{decode_age, encode_millis};
+use storage::replica::ApplyHook;
 use tokio::time::Instant;
 
 use super::last_seen::{LastSeenTracker, Process, Seen};
@@ -28,12 +34,6 @@ use super::session_clock::{ServiceRecord, expires_at};
 use crate::Status;
 use crate::election::Election;
 use crate::election::quorum_view::QuorumView;
-use runtime::Config;
-#[cfg(any(test, feature = "simulation"))]
-use runtime::injected_bugs::{Bug, is_injected};
-use runtime::watch_channel;
-use storage::raft::convert::{decode_age, encode_millis};
-use storage::replica::ApplyHook;
 
 /// The longest interval between a member's reports. They also show the leader who can reach it.
 const TOUCH_INTERVAL_MAX: Duration = Duration::from_millis(250);

@@ -21,13 +21,13 @@
 
 use proto::peer::Renewal;
 use proto::{SessionId, lease};
+#[cfg(any(test, feature = "simulation"))]
+use runtime::injected_bugs::{Bug, is_injected};
+use storage::raft::convert::encode_millis;
 use tokio::time::Instant;
 
 use super::{SessionClock, SessionClocks};
 use crate::leader::session_clock::expires_at;
-#[cfg(any(test, feature = "simulation"))]
-use runtime::injected_bugs::{Bug, is_injected};
-use storage::raft::convert::encode_millis;
 
 impl SessionClocks {
     /// Renews a session. Returns `None` if it is expiring, or if the time that can be promised is

@@ -19,6 +19,8 @@ use std::pin::Pin;
 
 use futures_util::stream::{self, Stream, StreamExt};
 use openraft::raft::AppendEntriesRequest;
+use runtime::watch_channel;
+use storage::raft::types::{LogId, TypeConfig, Vote, term_of};
 
 use crate::election::Election;
 use crate::election::early_commit::EarlyCommit;
@@ -26,8 +28,6 @@ use crate::peer::fence::IncarnationFence;
 use crate::peer::message::{self, AnnouncedEntries};
 use crate::peer::replication_progress::ReplicationProgress;
 use crate::unapplied::UnappliedEntries;
-use runtime::watch_channel;
-use storage::raft::types::{LogId, TypeConfig, Vote, term_of};
 
 type Append = AppendEntriesRequest<TypeConfig>;
 

@@ -6,13 +6,13 @@
 
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use proto::peer::{AppendReply, AppendRequest};
+use storage::raft::types::TypeConfig;
 use tokio::time::{Instant, timeout};
 use tonic::Status;
 
 use super::{PeerClient, RpcError, with_deadline};
 use crate::peer::call_stream::CallStream;
 use crate::peer::message;
-use storage::raft::types::TypeConfig;
 
 impl PeerClient {
     /// Sends a heartbeat, and records its answer. A late answer counts too: it shows a slow link.

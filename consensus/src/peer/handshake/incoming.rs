@@ -12,6 +12,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use proto::limits::{ACCEPT_RETRY_DELAY, PEER_FIRST_CALL_TIMEOUT, PEER_PENDING_CONNECTIONS_MAX};
+use runtime::log_limiter::LogLimiter;
+use runtime::socket::HostNames;
+use runtime::socket::ListeningSockets;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -20,9 +23,6 @@ use tonic::transport::server::Connected;
 use tracing::warn;
 
 use super::{AcceptedPeer, PeerHandshake, PeerStream, within_time_limit};
-use runtime::log_limiter::LogLimiter;
-use runtime::socket::HostNames;
-use runtime::socket::ListeningSockets;
 
 /// A connection that tonic serves.
 pub(crate) struct IncomingPeer {

@@ -4,6 +4,7 @@
 //! certificate from the same CA passes that check.
 
 use proto::MemberId;
+use runtime::log_limiter::LogLimiter;
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
 use tracing::warn;
@@ -11,7 +12,6 @@ use tracing::warn;
 use super::incoming::Caller;
 use crate::membership::addresses::PeerAddresses;
 use crate::peer::identity::caller_id;
-use runtime::log_limiter::LogLimiter;
 
 /// Checks the names in a certificate. A valid signature is not enough, because the CA usually signs
 /// for clients and other services too.

@@ -6,6 +6,7 @@ use std::task::{Context, Poll};
 use futures_util::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use proto::MemberId;
+use runtime::log_limiter::LogLimiter;
 use tonic::codegen::{Service, StdError};
 use tonic::transport::Uri;
 use tracing::warn;
@@ -13,7 +14,6 @@ use tracing::warn;
 use super::{PeerHandshake, PeerStream, within_time_limit};
 use crate::peer::connection_failure::ConnectionFailure;
 use crate::peer::tcp_connector::TcpConnector;
-use runtime::log_limiter::LogLimiter;
 
 /// Opens a connection whenever tonic needs one.
 #[derive(Clone)]

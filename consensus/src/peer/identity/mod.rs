@@ -15,6 +15,9 @@
 use std::sync::Arc;
 
 use proto::{ClusterId, MemberId};
+use runtime::log_limiter::LogLimiter;
+use storage::cluster_id::KnownClusterId;
+use storage::incarnations::{Incarnation, Incarnations};
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
@@ -25,9 +28,6 @@ use crate::membership::feature_levels::{FeatureLevels, ReportedLevels};
 use crate::membership::processes::{ProcessId, Processes};
 use crate::peer::fence::IncarnationFence;
 use crate::peer::transport::PeerChannel;
-use runtime::log_limiter::LogLimiter;
-use storage::cluster_id::KnownClusterId;
-use storage::incarnations::{Incarnation, Incarnations};
 
 /// A connection that adds the caller's identity to each call.
 pub(crate) type IdentifiedChannel = InterceptedService<PeerChannel, CallIdentity>;

@@ -1,10 +1,10 @@
 //! Tests the identity check on calls between members: which calls it accepts, and which it rejects.
 
 use machine::Machine;
+use storage::incarnations::IncarnationTable;
 use tonic::Code;
 
 use super::*;
-use storage::incarnations::IncarnationTable;
 
 /// A member of this build whose state is at level 0. It knows no cluster id if `cluster` is 0.
 fn member(id: u64, cluster: u64) -> MemberIdentity {

@@ -14,12 +14,12 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 use proto::peer::append_reply::Result as Reply;
 use proto::peer::{AppendReply, Matched};
+#[cfg(any(test, feature = "simulation"))]
+use runtime::injected_bugs::{Bug, is_injected};
 use tokio::time::timeout;
 use tonic::Status;
 
 use super::{PeerService, raft_stopped};
-#[cfg(any(test, feature = "simulation"))]
-use runtime::injected_bugs::{Bug, is_injected};
 
 /// How often a held acknowledgement checks whether this member still abstains.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);

@@ -13,14 +13,14 @@ use std::pin::Pin;
 
 use futures_util::stream::{self, Stream, StreamExt};
 use openraft::raft::AppendEntriesRequest;
+use runtime::watch_channel;
+use storage::raft::types::{LogId, TypeConfig, Vote};
 
 use crate::election::Election;
 use crate::election::early_commit::EarlyCommit;
 use crate::peer::fence::IncarnationFence;
 use crate::peer::message::{self, AnnouncedEntries};
 use crate::unapplied::UnappliedEntries;
-use runtime::watch_channel;
-use storage::raft::types::{LogId, TypeConfig, Vote};
 
 type Append = AppendEntriesRequest<TypeConfig>;
 

@@ -1,12 +1,13 @@
 //! Serves the calls outside Raft: forwarded writes, sessions, membership and digests.
 
-use proto::MemberId;
 use std::num::NonZeroU64;
 
 use futures_util::stream::BoxStream;
 use openraft::async_runtime::WatchReceiver;
+use proto::MemberId;
 use proto::peer;
 use proto::peer::ensemble_server::Ensemble;
+use storage::state::digest::Marker;
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::debug;
@@ -15,7 +16,6 @@ use super::{PeerService, raft_stopped};
 use crate::election::stall::UnfinishedWork;
 use crate::leader;
 use crate::peer::message;
-use storage::state::digest::Marker;
 
 #[tonic::async_trait]
 impl Ensemble for PeerService {

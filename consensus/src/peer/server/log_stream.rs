@@ -10,7 +10,6 @@
 //! 5. The reply is sent, unless it repeats the last one or another machine has taken over the
 //!    leader's id (the `fence`).
 
-use proto::MemberId;
 use std::future::ready;
 use std::sync::{Arc, OnceLock};
 
@@ -18,7 +17,12 @@ use futures_util::stream::{self, BoxStream, Stream, StreamExt, TryStreamExt};
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use parking_lot::Mutex;
 use proto::ClusterId;
+use proto::MemberId;
 use proto::peer::{AppendReply, AppendRequest};
+#[cfg(any(test, feature = "simulation"))]
+use runtime::injected_bugs::{Bug, is_injected};
+use storage::raft::convert;
+use storage::raft::types::TypeConfig;
 use tonic::{Request, Status, Streaming};
 
 use super::early_committer::EarlyCommitter;
@@ -28,10 +32,6 @@ use crate::peer::coalesce::{coalesce, skip_repeated};
 use crate::peer::divergence_check::DivergenceCheck;
 use crate::peer::identity::caller_id;
 use crate::peer::message::{self, AnnouncedEntries};
-#[cfg(any(test, feature = "simulation"))]
-use runtime::injected_bugs::{Bug, is_injected};
-use storage::raft::convert;
-use storage::raft::types::TypeConfig;
 
 /// What the requests and the replies of one stream share.
 struct AppendCall {

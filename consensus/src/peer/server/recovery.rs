@@ -7,6 +7,9 @@
 use prost::Message;
 use proto::peer::recollection_server::Recollection;
 use proto::{MemberId, peer};
+#[cfg(any(test, feature = "simulation"))]
+use runtime::injected_bugs::{Bug, is_injected};
+use storage::incarnations::Incarnation;
 use tonic::{Request, Response, Status};
 use tracing::info;
 
@@ -14,9 +17,6 @@ use super::{PeerService, PeerServiceParts, raft_stopped};
 use crate::node::RaftNode;
 use crate::peer::identity::{caller_id, cluster_id_of};
 use crate::peer::log_state_reply;
-#[cfg(any(test, feature = "simulation"))]
-use runtime::injected_bugs::{Bug, is_injected};
-use storage::incarnations::Incarnation;
 
 #[tonic::async_trait]
 impl Recollection for PeerService {

@@ -11,6 +11,11 @@ use futures_util::{FutureExt, TryFutureExt};
 use http_body_util::{BodyExt, Full};
 use parking_lot::Mutex;
 use proto::MemberId;
+use runtime::Fault;
+use runtime::rng::sleep_unless_zero;
+use runtime::spawn_unowned;
+use runtime::tasks::Tasks;
+use runtime::{invariant_checker, sim_process};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
@@ -20,11 +25,6 @@ use tonic::service::Routes;
 use super::{ConnectionClosed, OneWayConnection, SimNetwork, StreamKind};
 use crate::peer::resolver::Resolver;
 use crate::peer::transport::{PeerChannel, PeerConnection, Request, Response, Transport};
-use runtime::Fault;
-use runtime::rng::sleep_unless_zero;
-use runtime::spawn_unowned;
-use runtime::tasks::Tasks;
-use runtime::{invariant_checker, sim_process};
 
 /// The network interface of one member process.
 #[derive(Clone)]

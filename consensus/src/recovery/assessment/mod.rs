@@ -11,11 +11,10 @@
 //! Of five voters, for example, three intact peers cover the terms, and a vote needs all four.
 //! `docs/internals/voter-recovery.md` has the proof.
 
-use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 
+use proto::MemberId;
 use proto::peer::NewLog;
-
 #[cfg(any(test, feature = "simulation"))]
 use runtime::injected_bugs::{Bug, is_injected};
 use storage::raft::types::is_bootstrap_log;

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::*;
 use storage::raft::types::member_ids;
+
+use super::*;
 
 /// Member 1 with an empty disk.
 const EMPTY: (MemberId, PeerLogState) = (

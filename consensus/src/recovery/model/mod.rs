@@ -17,11 +17,12 @@ mod steps;
 
 use std::{env, fs};
 
+use storage::incarnations::Incarnation;
+
 use self::search::search;
 use self::state::{Member, ModelState, Volume};
 use super::Disk;
 use super::decision::{Decision, Situation, Step, decide};
-use storage::incarnations::Incarnation;
 
 /// Three voters with each combination of disks.
 fn any_three() -> Vec<ModelState> {

@@ -6,10 +6,11 @@
 
 use std::collections::BTreeSet;
 
+use runtime::rng::SimRng;
+
 use super::state::{File, ModelState, Volume};
 use crate::NotReadyReason;
 use crate::recovery::decision::decide;
-use runtime::rng::SimRng;
 
 /// Returns one line: the initial disks, the operator's actions, and the possible outcomes.
 pub(super) fn draw(seed: u64) -> String {

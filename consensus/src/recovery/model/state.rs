@@ -9,10 +9,10 @@ use std::collections::BTreeSet;
 
 use proto::peer::NewLog;
 use proto::{ClusterId, MemberId};
-
-use crate::recovery::{Disk, PeerLogState};
 use storage::incarnations::Incarnation;
 use storage::raft::types::LogId;
+
+use crate::recovery::{Disk, PeerLogState};
 
 pub(super) const MEMBERS_MAX: usize = 5;
 

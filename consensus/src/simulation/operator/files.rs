@@ -1,34 +1,9 @@
 //! Edits and reloads the server lines of simulated machines.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::simulation::cluster::SimCluster;
-use crate::simulation::requests::server_line_at;
-use proto::server_list::ServerList;
-
-/// The server lines of one `zoo.cfg`, by member id.
-pub(in crate::simulation) type SimFile = BTreeMap<u64, SimLine>;
-
-/// One server line.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::simulation) struct SimLine {
-    /// The number in the host name. Without a DNS record, that is the number of the machine.
-    pub(in crate::simulation) host: u64,
-    pub(in crate::simulation) votes: bool,
-}
-
-/// The file for these members, each on the host with its own number. `true` marks a voter.
-pub(in crate::simulation) fn file_of(members: &BTreeMap<u64, bool>) -> SimFile {
-    members.iter().map(|(id, votes)| (*id, SimLine { host: *id, votes: *votes })).collect()
-}
-
-/// The lines as a member reads them.
-pub(in crate::simulation) fn server_list(file: &SimFile) -> ServerList {
-    ServerList::parse(&Vec::from_iter(
-        file.iter().map(|(id, line)| server_line_at(*id, line.host, !line.votes)),
-    ))
-}
+use crate::simulation::server_lines::{SimFile, file_of, server_list};
 
 impl SimCluster {
     /// Replaces the file of a machine, which takes effect at its next start or reload.

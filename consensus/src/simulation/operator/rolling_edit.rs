@@ -1,17 +1,17 @@
 //! Changes the membership as an operator would without `reconfig`: edit `zoo.cfg` and restart.
 
-use proto::MemberId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use machine::Machine;
 use openraft::async_runtime::WatchReceiver;
+use proto::MemberId;
 use tokio::time::sleep;
 
-use super::files::file_of;
 use super::membership_changes::draw_members;
 use crate::simulation::cluster::{RunningMember, SimCluster};
+use crate::simulation::server_lines::file_of;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 

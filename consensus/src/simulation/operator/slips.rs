@@ -16,17 +16,17 @@ use std::time::Duration;
 
 use machine::Machine;
 use openraft::async_runtime::WatchReceiver;
-use tokio::time::{Instant, sleep};
-
-use super::files::{SimFile, SimLine, server_list};
-use crate::simulation::cluster::{RunningMember, SimCluster};
-use crate::simulation::run::{SimResult, check_final_states, record_run, start_clients, supervise};
-use crate::simulation::workload::NoWorkload;
 use proto::server_list::ServerList;
 use runtime::ElectionTimeouts;
 use runtime::rng::SimRng;
 use runtime::spawn_unowned;
 use storage::raft::types::{LogId, StoredMembership};
+use tokio::time::{Instant, sleep};
+
+use crate::simulation::cluster::{RunningMember, SimCluster};
+use crate::simulation::run::{SimResult, check_final_states, record_run, start_clients, supervise};
+use crate::simulation::server_lines::{SimFile, SimLine, server_list};
+use crate::simulation::workload::NoWorkload;
 
 /// How long the ensemble may take to commit a write, or to follow files that agree.
 const TIMEOUT: Duration = Duration::from_secs(30);

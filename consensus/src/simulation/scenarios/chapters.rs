@@ -3,9 +3,10 @@
 //! Each chapter ends with a command that injects a bug, so that readers can watch a simulation
 //! catch it.
 
+use runtime::injected_bugs::Bug;
+
 use super::{copies, newest_data, seeds};
 use crate::simulation::{CACHE_BUGS, LEASE_BUGS, LINEARIZABILITY_BUGS, SESSION_BUGS, SESSION_CLOCK_BUGS};
-use runtime::injected_bugs::Bug;
 
 scenarios![each_chapter_names_bugs_that_its_simulation_finds];
 

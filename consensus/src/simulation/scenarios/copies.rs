@@ -8,12 +8,16 @@
 //! a second machine that runs with a copy of a member's disks, and so with the same id. A member
 //! that gives up its diverged log *sets it aside*, and starts again with an empty one.
 
-use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use machine::Machine;
+use proto::MemberId;
+use runtime::injected_bugs::Bug;
+use runtime::invariant_checker::InvariantChecker;
+use runtime::rng::SimRng;
+use runtime::spawn_unowned;
 use tokio::time::{Instant, sleep};
 
 use super::steps::{
@@ -29,10 +33,6 @@ use crate::simulation::run::{SimResult, record_run, runtime, supervise};
 use crate::simulation::seed_runner::{run_seed, run_seeds, selected_bug};
 use crate::simulation::view_oracles::check_read_indexes;
 use crate::simulation::workload::NoWorkload;
-use runtime::injected_bugs::Bug;
-use runtime::invariant_checker::InvariantChecker;
-use runtime::rng::SimRng;
-use runtime::spawn_unowned;
 
 scenarios![
     log_of_the_majority_prevails_even_over_a_later_term,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use runtime::injected_bugs::Bug;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::steps::{
@@ -10,7 +11,6 @@ use super::steps::{
 use crate::Role;
 use crate::simulation::client_connection::SessionClient;
 use crate::simulation::run::runtime;
-use runtime::injected_bugs::Bug;
 
 scenarios![
     leader_refills_a_follower_that_lost_its_disk,

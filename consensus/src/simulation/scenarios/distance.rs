@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use proto::MemberId;
 use proto::limits::LEADER_TRANSFER_TIMEOUT;
+use runtime::ElectionTimeouts;
+use runtime::injected_bugs::Bug;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::steps::{
@@ -14,8 +16,6 @@ use crate::Status;
 use crate::simulation::client_connection::SessionClient;
 use crate::simulation::cluster::SimCluster;
 use crate::simulation::run::runtime;
-use runtime::ElectionTimeouts;
-use runtime::injected_bugs::Bug;
 
 scenarios![
     distant_members_elect_a_leader_and_keep_it,

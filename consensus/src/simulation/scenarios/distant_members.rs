@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use runtime::injected_bugs::Bug;
+
 use super::steps::{all_votes_recovered, leader, start_at_newest_level, with_defaults};
 use crate::peer::simulated::NetworkFaults;
 use crate::simulation::cluster::SimCluster;
-use runtime::injected_bugs::Bug;
 
 pub(super) const ROUND_TRIP: Duration = Duration::from_millis(40);
 

@@ -6,13 +6,13 @@
 
 use std::time::Duration;
 
+use runtime::injected_bugs::Bug;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::distant_members::{ROUND_TRIP, distant_voters, start};
 use super::steps::{answer, connect, create, others, propose_create};
 use crate::simulation::cluster::SimCluster;
 use crate::simulation::run::runtime;
-use runtime::injected_bugs::Bug;
 
 scenarios![
     write_takes_one_round_trip_at_each_of_three_voters,

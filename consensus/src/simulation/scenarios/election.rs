@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use runtime::injected_bugs::Bug;
 use tokio::time::{Instant, sleep};
 
 use super::steps::{
@@ -10,7 +11,6 @@ use super::steps::{
 };
 use crate::peer::simulated::NetworkFaults;
 use crate::simulation::run::runtime;
-use runtime::injected_bugs::Bug;
 
 scenarios![candidate_waits_for_a_slow_vote, simultaneous_pre_votes_elect_a_leader];
 

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use runtime::invariant_checker::InvariantChecker;
+use runtime::rng::SimRng;
+use runtime::spawn_unowned;
 use tokio::time::{sleep, timeout};
 
 use crate::simulation::client_connection::SessionClient;
 use crate::simulation::cluster::{RunningMember, SimCluster};
 use crate::simulation::run::runtime;
 use crate::simulation::workload::NoWorkload;
-use runtime::invariant_checker::InvariantChecker;
-use runtime::rng::SimRng;
-use runtime::spawn_unowned;
 
 scenarios![member_with_failed_disk_stops_and_answers_read_indexes];
 

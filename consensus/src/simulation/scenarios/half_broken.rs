@@ -10,6 +10,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use runtime::injected_bugs::Bug;
 use tokio::time::sleep;
 
 use super::steps::{
@@ -18,7 +19,6 @@ use super::steps::{
 };
 use crate::simulation::lasting_faults::LastingFault;
 use crate::simulation::run::runtime;
-use runtime::injected_bugs::Bug;
 
 scenarios![
     leader_that_cannot_work_is_replaced_in_time,

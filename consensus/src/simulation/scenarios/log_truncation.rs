@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use proto::limits::BATCH_HOLD_MAX;
+use runtime::injected_bugs::Bug;
 use tokio::time::{Instant, sleep};
 
 use super::steps::{TIMEOUT, all_serve, all_votes_recovered, leader, others, start, three_members, write};
 use crate::simulation::client_connection::SessionClient;
 use crate::simulation::run::runtime;
-use runtime::injected_bugs::Bug;
 
 scenarios![overwritten_entries_do_not_return_after_power_loss];
 

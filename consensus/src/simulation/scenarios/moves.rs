@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use machine::Machine;
 use proto::MemberId;
+use runtime::injected_bugs::Bug;
 use tokio::time::sleep;
 
 use super::membership::{lines, reconfigure};
@@ -16,10 +17,9 @@ use super::steps::{
     all_serve, all_votes_recovered, ensemble, start, start_at_newest_level, status, wait_for, write,
 };
 use crate::simulation::cluster::SimCluster;
-use crate::simulation::operator::files::SimLine;
 use crate::simulation::requests::server_line_at;
 use crate::simulation::run::runtime;
-use runtime::injected_bugs::Bug;
+use crate::simulation::server_lines::SimLine;
 
 scenarios![copies_leave_the_original_alone, moved_ensemble_has_its_new_addresses_in_the_log];
 

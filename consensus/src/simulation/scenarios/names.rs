@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use runtime::injected_bugs::Bug;
 use tokio::time::sleep;
 
 use super::steps::{commits_within, others, start, start_voters, status, three_members, with_defaults};
 use crate::peer::simulated::{Lookups, SimNetwork};
 use crate::simulation::run::runtime;
-use runtime::injected_bugs::Bug;
 
 scenarios![
     members_recover_after_their_addresses_were_exchanged,

@@ -7,6 +7,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use runtime::injected_bugs::Bug;
+use runtime::invariant_checker::InvariantChecker;
+use runtime::rng::SimRng;
+use runtime::spawn_unowned;
+use storage::lineage::{HashedLogId, Lineage};
 use tokio::time::{Instant, sleep};
 
 use super::copies::wait_for_service_or_advice;
@@ -17,11 +22,6 @@ use crate::simulation::cluster::{RunningMember, SimCluster};
 use crate::simulation::run::{SimResult, record_run, runtime, supervise};
 use crate::simulation::seed_runner::{run_seed, run_seeds, selected_bug};
 use crate::simulation::workload::NoWorkload;
-use runtime::injected_bugs::Bug;
-use runtime::invariant_checker::InvariantChecker;
-use runtime::rng::SimRng;
-use runtime::spawn_unowned;
-use storage::lineage::{HashedLogId, Lineage};
 
 scenarios![
     no_restore_loses_a_write_that_a_running_voter_knows,

@@ -5,6 +5,10 @@
 
 use std::sync::Arc;
 
+use runtime::injected_bugs::Bug;
+use runtime::invariant_checker::InvariantChecker;
+use runtime::rng::SimRng;
+use runtime::spawn_unowned;
 use tokio::time::sleep;
 
 use super::copies::{keep_writing, wait_for_service_or_advice};
@@ -13,10 +17,6 @@ use crate::simulation::cluster::SimCluster;
 use crate::simulation::run::{SimResult, record_run, supervise};
 use crate::simulation::seed_runner::{run_seed, run_seeds, selected_bug};
 use crate::simulation::workload::NoWorkload;
-use runtime::injected_bugs::Bug;
-use runtime::invariant_checker::InvariantChecker;
-use runtime::rng::SimRng;
-use runtime::spawn_unowned;
 
 scenarios![one_old_log_loses_no_write, seeds_find_the_write_that_a_trusted_old_log_loses];
 

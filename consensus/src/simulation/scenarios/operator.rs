@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use openraft::BasicNode;
 use proto::MemberId;
+use runtime::injected_bugs::Bug;
 
 use super::steps::{all_serve, ensemble, start, status, wait_for, wait_for_status};
 use crate::simulation::operator::slips;
 use crate::simulation::run::runtime;
 use crate::simulation::seed_runner::{run_seed, run_seeds};
-use runtime::injected_bugs::Bug;
 
 scenarios![three_voters_survive_slips, five_voters_survive_slips, leader_repairs_first_entries_that_differ];
 

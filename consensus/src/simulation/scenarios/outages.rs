@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use proto::SessionId;
+use runtime::injected_bugs::Bug;
 use tokio::time::sleep;
 
 use super::steps::{
@@ -15,7 +16,6 @@ use super::steps::{
 use crate::simulation::client_connection::SessionClient;
 use crate::simulation::cluster::SimCluster;
 use crate::simulation::run::runtime;
-use runtime::injected_bugs::Bug;
 
 scenarios![
     sessions_outlive_a_catch_up,

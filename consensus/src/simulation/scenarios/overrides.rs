@@ -8,10 +8,11 @@
 
 use std::time::Duration;
 
+use runtime::injected_bugs::Bug;
+
 use super::steps::{all_serve, commits_within, others, start_voters, three_members, write};
 use crate::simulation::cluster::{RunningMember, SimCluster};
 use crate::simulation::run::runtime;
-use runtime::injected_bugs::Bug;
 
 scenarios![
     failover_does_not_wait_for_the_lease_of_openraft,

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use runtime::injected_bugs::Bug;
 use tokio::time::{Instant, sleep};
 
 use super::steps::{TIMEOUT, all_serve, leader, start, three_members, write};
 use crate::simulation::cluster::{RunningMember, SimCluster};
 use crate::simulation::run::runtime;
-use runtime::injected_bugs::Bug;
 
 scenarios![replayed_entries_stay_in_the_log_until_durable];
 

@@ -11,6 +11,8 @@ use std::time::Duration;
 
 use proto::MemberId;
 use proto::peer::{LogStateRequest, NewLog};
+use runtime::LogRetention;
+use runtime::injected_bugs::Bug;
 use tokio::time::sleep;
 
 use super::steps::{
@@ -19,8 +21,6 @@ use super::steps::{
 };
 use crate::simulation::cluster::SimCluster;
 use crate::simulation::run::runtime;
-use runtime::LogRetention;
-use runtime::injected_bugs::Bug;
 
 scenarios![
     voter_without_its_vote_serves_and_counts_for_no_quorum,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
+use runtime::injected_bugs::Bug;
 use tokio::time::{Instant, sleep};
 
 use super::steps::{
@@ -12,7 +13,6 @@ use crate::simulation::client_connection::SessionClient;
 use crate::simulation::cluster::RunningMember;
 use crate::simulation::operator::membership_changes::reconfigure;
 use crate::simulation::run::runtime;
-use runtime::injected_bugs::Bug;
 
 scenarios![
     new_leader_keeps_a_change_that_it_has_not_applied,

@@ -9,6 +9,9 @@ use std::time::Duration;
 
 use machine::Machine;
 use proto::MemberId;
+use runtime::injected_bugs::Bug;
+use runtime::invariant_checker::InvariantChecker;
+use runtime::rng::SimRng;
 use tokio::time::sleep;
 
 use super::steps::{
@@ -21,9 +24,6 @@ use crate::simulation::faults::{FaultSchedule, end_faults};
 use crate::simulation::run::{record_run, runtime, start_clients, supervise};
 use crate::simulation::seed_runner::{run_seed, run_seeds};
 use crate::simulation::workload::NoWorkload;
-use runtime::injected_bugs::Bug;
-use runtime::invariant_checker::InvariantChecker;
-use runtime::rng::SimRng;
 
 scenarios![
     replaced_machine_forms_no_quorum_when_it_returns,

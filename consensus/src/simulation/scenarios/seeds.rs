@@ -2,10 +2,11 @@
 
 use std::{env, fs};
 
-use crate::simulation::run::{SimResult, run};
-use crate::simulation::seed_runner::{self, env_number, selected_bug};
 use runtime::injected_bugs::Bug;
 use runtime::lower_priority;
+
+use crate::simulation::run::{SimResult, run};
+use crate::simulation::seed_runner::{self, env_number, selected_bug};
 
 scenarios![no_fault_loses_acknowledged_writes, same_seed_repeats_the_run, injected_bugs_are_found];
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use machine::Outcome;
+use runtime::injected_bugs::Bug;
 use tokio::time::{sleep, timeout};
 
 use super::steps::{
@@ -12,7 +13,6 @@ use super::steps::{
 use crate::simulation::client_connection::SessionClient;
 use crate::simulation::cluster::SimCluster;
 use crate::simulation::run::runtime;
-use runtime::injected_bugs::Bug;
 
 scenarios![reattached_session_survives_a_pending_expiry, single_member_expires_sessions];
 

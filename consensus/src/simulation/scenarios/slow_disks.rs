@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use runtime::injected_bugs::Bug;
 use tokio::time::{Instant, sleep};
 
 use super::steps::{
@@ -11,7 +12,6 @@ use super::steps::{
 use crate::Work;
 use crate::simulation::cluster::SimCluster;
 use crate::simulation::run::runtime;
-use runtime::injected_bugs::Bug;
 
 scenarios![
     leader_is_elected_after_the_disks_became_slow,

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use machine::Machine;
 use proto::Zxid;
+use runtime::ElectionTimeouts;
+use runtime::injected_bugs::Bug;
 use tokio::time::sleep;
 
 use super::steps::{all_serve, leader, others, start, three_members, wait_for, write};
 use crate::simulation::cluster::{RunningMember, SimCluster};
 use crate::simulation::run::runtime;
-use runtime::ElectionTimeouts;
-use runtime::injected_bugs::Bug;
 
 scenarios![
     returning_member_receives_one_snapshot_under_load,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use machine::Machine;
+use runtime::injected_bugs::Bug;
 use tokio::time::sleep;
 
 use super::steps::{
@@ -13,7 +14,6 @@ use super::steps::{
 use crate::simulation::cluster::{SYNC_LIMIT, SimCluster};
 use crate::simulation::link_faults::deliver_replies_late;
 use crate::simulation::run::runtime;
-use runtime::injected_bugs::Bug;
 
 scenarios![
     deposed_leader_confirms_no_read_index_with_late_replies,

@@ -10,6 +10,10 @@ use std::time::Duration;
 use futures_util::future::select_all;
 use machine::{FeatureLevel, Machine, Outcome};
 use proto::{Code, OpCode, Reply};
+use runtime::injected_bugs::Bug;
+use runtime::invariant_checker::InvariantChecker;
+use runtime::rng::SimRng;
+use runtime::{ElectionTimeouts, LogRetention};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::Status;
@@ -18,10 +22,6 @@ use crate::simulation::client_connection::{ClientConnection, SessionClient};
 use crate::simulation::cluster::{RunningMember, SimCluster};
 use crate::simulation::requests;
 use crate::simulation::workload::NoWorkload;
-use runtime::injected_bugs::Bug;
-use runtime::invariant_checker::InvariantChecker;
-use runtime::rng::SimRng;
-use runtime::{ElectionTimeouts, LogRetention};
 
 /// Time limit for everything that a scenario waits for.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(20);

@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::limits::VOTE_TIMEOUT_MAX;
+use runtime::injected_bugs::Bug;
 use tokio::time::{Instant, sleep};
 
 use super::steps;
 use super::steps::{all_serve, all_votes_recovered, leader, others, start, wait_for, write};
 use crate::simulation::cluster::SimCluster;
 use crate::simulation::run::runtime;
-use runtime::injected_bugs::Bug;
 
 scenarios![
     emptied_member_does_not_confirm_a_deposed_leader,

@@ -8,12 +8,12 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 use proto::limits::{DISK_UNIT_BYTES_MAX, FULL_DISK_RETRY_DELAY};
+use runtime::Fault;
+use runtime::work_clock::WorkClock;
 use tokio::sync::Notify;
 use tracing::{error, info};
 
 use super::ballast::Ballast;
-use runtime::Fault;
-use runtime::work_clock::WorkClock;
 
 /// Bytes of ballast that are freed for each attempt. The ballast is freed in small steps, because a
 /// program that keeps filling the disk takes whatever the write leaves.

@@ -9,11 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proto::MemberId;
+use runtime::log_limiter::LogLimiter;
+use runtime::watch_channel;
 use tracing::error;
 
 use super::fingerprint::HashedLogId;
-use runtime::log_limiter::LogLimiter;
-use runtime::watch_channel;
 
 /// The differences that this member knows. Clones share them.
 #[derive(Clone, Debug)]

@@ -9,10 +9,10 @@ use bytes::Bytes;
 use prost::Message;
 use proto::limits::TERMS_REMEMBERED_MAX;
 use proto::state;
+use runtime::rng::SimRng;
 
 use super::*;
 use crate::raft::types::{Batch, Entry, LogId, Payload};
-use runtime::rng::SimRng;
 
 /// Parses a log. The entry of term 0, with which every log begins, is implied.
 fn entries(log: &str) -> Vec<Entry> {

@@ -7,13 +7,13 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 use proto::MemberId;
+use runtime::Fault;
 
 use super::disk::{Disk, LogLimits};
 use super::journal::JournalWriter;
 use super::open::open_journal;
 use super::write_batch::LogBatch;
 use crate::raft::types::{Batch, Entry, LogId};
-use runtime::Fault;
 
 /// A log without a member, to measure the cost of writes.
 pub struct BenchLog {

@@ -4,11 +4,11 @@ use std::ops::Range;
 
 use proto::MemberId;
 use proto::limits::{LOG_CACHE_BYTES_MAX, LOG_SEGMENT_BYTES_MAX, LOG_SEGMENT_BYTES_MIN};
+use runtime::Fault;
 
 use super::keys;
 use super::write_batch::LogBatch;
 use crate::raft::types::Entry;
-use runtime::Fault;
 
 /// The storage that the log thread writes to: the journal, or in tests a disk that fails or waits.
 pub(super) trait Disk: Send + 'static {

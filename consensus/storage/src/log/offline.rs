@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use prost::Message;
 use proto::{ClusterId, MemberId};
+use runtime::Fault;
 
 use super::disk::{Disk, LogLimits, initial_records};
 use super::journal::Journal;
@@ -14,7 +15,6 @@ use super::recovery;
 use super::recovery::{LogContents, LogReader, next_index};
 use crate::raft::convert;
 use crate::raft::types::{Entry, LogId, Vote};
-use runtime::Fault;
 
 /// A log opened for reading only.
 pub(crate) struct OfflineLog {

@@ -8,6 +8,8 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use proto::MemberId;
+use runtime::Fault;
+use runtime::durable;
 
 use super::disk::{Disk, LogLimits, initial_records};
 use super::journal::{self, Journal, JournalWriter};
@@ -18,8 +20,6 @@ use super::recovery::{LogContents, LogReader};
 use super::store::LogStore;
 use super::writer;
 use crate::disk_space::SpaceGuard;
-use runtime::Fault;
-use runtime::durable;
 
 /// The log of this member, and the thread that writes it.
 pub struct Log {

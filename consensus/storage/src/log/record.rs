@@ -9,10 +9,10 @@ use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 use prost::Message;
 use proto::state;
+use runtime::Fault;
 
 use crate::raft::convert;
 use crate::raft::types::{Batch, Entry, LogId};
-use runtime::Fault;
 
 const BLANK: u8 = 0;
 const BATCH: u8 = 1;

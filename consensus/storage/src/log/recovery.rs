@@ -9,6 +9,7 @@ use std::ops::Range;
 use openraft::entry::RaftEntry;
 use prost::Message;
 use proto::{ClusterId, MemberId, log, state};
+use runtime::Fault;
 
 use super::entry_cache::{EntryCache, Ticket};
 use super::keys;
@@ -17,7 +18,6 @@ use crate::incarnations::{Incarnation, IncarnationTable};
 use crate::lineage::EntryFingerprints;
 use crate::raft::convert;
 use crate::raft::types::{Entry, LogId, Vote};
-use runtime::Fault;
 
 /// The ticket of all entries that are loaded from disk. The cache uses tickets to track which
 /// appends are saved, and those of new appends start at 1.

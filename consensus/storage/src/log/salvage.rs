@@ -8,6 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use prost::Message;
+use runtime::Fault;
 use tracing::warn;
 
 use super::disk::{Disk, LogLimits};
@@ -17,7 +18,6 @@ use super::recovery::{self, LogReader, next_index};
 use super::write_batch::LogBatch;
 use crate::raft::convert;
 use crate::raft::types::LogId;
-use runtime::Fault;
 
 /// What [`salvage`] has found.
 #[derive(Debug, PartialEq, Eq)]

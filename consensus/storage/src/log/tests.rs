@@ -13,6 +13,7 @@ use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
 use parking_lot::Mutex;
 use proto::{ClusterId, MemberId};
+use runtime::Fault;
 use tokio::sync::{mpsc, oneshot};
 
 use super::disk::{Disk, EntryReader, LogLimits};
@@ -24,7 +25,6 @@ use super::writer::{LogJob, WriteProgress};
 use super::{Log, LogStore, OfflineLog, open::open_journal};
 use crate::incarnations::IncarnationTable;
 use crate::raft::types::{Batch, Entry, LogId, TypeConfig, Vote};
-use runtime::Fault;
 
 const MEMBER: MemberId = MemberId::new(1);
 

@@ -14,6 +14,8 @@ use std::time::{Duration, Instant};
 use openraft::storage::IOFlushed;
 use prost::Message;
 use proto::{ClusterId, limits, log};
+use runtime::Fault;
+use runtime::work_clock::{RunningWork, WorkClock};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
@@ -27,8 +29,6 @@ use super::write_batch::LogBatch;
 use crate::incarnations::IncarnationTable;
 use crate::raft::convert;
 use crate::raft::types::{Entry, LogId, TypeConfig, Vote};
-use runtime::Fault;
-use runtime::work_clock::{RunningWork, WorkClock};
 
 /// Changes of the log. They reach the disk in the order of the queue: a vote before the entries of
 /// its term, a truncation before the entries that replace the old ones, entries before the commit

@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use machine::Machine;
 use openraft::EntryPayload;
 use proto::{MemberId, Zxid};
+use runtime::Fault;
 
 use super::data_dirs::{DataDirLocks, DataDirs};
 use super::difference::{self, Difference};
@@ -17,7 +18,6 @@ use super::inspect::LogPosition;
 use crate::log::{LogSummary, OfflineLog};
 use crate::raft::types::{Batch, LogId};
 use crate::{entry, state};
-use runtime::Fault;
 
 /// The data directories of a member, and its name in messages.
 #[derive(Clone, Debug)]

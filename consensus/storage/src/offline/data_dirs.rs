@@ -16,13 +16,13 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use proto::MemberId;
+use runtime::clock;
+use runtime::{Config, Fault};
 use rustix::fs::{FlockOperation, fcntl_lock};
 
 use super::files::{change_owner, io_fault, rename, sync_parent, with_suffix};
 use super::staging_lock::delete_abandoned;
 use crate::state;
-use runtime::clock;
-use runtime::{Config, Fault};
 
 /// The name prefix of a directory that holds a diverged log, or its state.
 pub(super) const DIVERGED_PREFIX: &str = "diverged-";

@@ -13,6 +13,7 @@ use std::path::PathBuf;
 use machine::Machine;
 use openraft::{BasicNode, EntryPayload};
 use proto::{ClusterId, MemberId, Zxid};
+use runtime::{Config, Fault};
 
 use super::data_dirs::DataDirs;
 use super::inspect::LogPosition;
@@ -22,7 +23,6 @@ use crate::log::{self, InitialLog, Log, LogSummary, OfflineLog};
 use crate::raft::invariants::lowest_term;
 use crate::raft::types::{Batch, LogId, Membership, StoredMembership, Vote};
 use crate::state::{self, AppliedPosition};
-use runtime::{Config, Fault};
 
 /// The data of the surviving member.
 #[derive(Clone, Debug)]

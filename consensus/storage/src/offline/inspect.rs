@@ -7,11 +7,11 @@ use machine::{Command, Machine, StateStats};
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 use proto::{ClusterId, MemberId, Zxid};
+use runtime::Fault;
 
 use crate::log::OfflineLog;
 use crate::raft::types::{Batch, Entry, LogId, Membership, StoredMembership};
 use crate::{entry, state};
-use runtime::Fault;
 
 /// A position in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

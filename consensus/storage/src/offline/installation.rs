@@ -20,12 +20,13 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
+use runtime::Fault;
+use runtime::create_private_dir;
+
 use super::data_dirs::{DataDirLocks, DataDirs, REPLACEMENT_SUFFIX};
 use super::files::{delete, io_fault, rename, sync_parent, with_suffix};
 use super::staging_lock::{StagingLock, check_abandoned, delete_abandoned};
 use crate::log::Log;
-use runtime::Fault;
-use runtime::create_private_dir;
 
 /// The file in a new log whose state may still be `state.new`.
 const STATE_PENDING: &str = "STATE-PENDING";

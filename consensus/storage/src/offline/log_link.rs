@@ -9,12 +9,12 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
+use runtime::{Config, Fault, durable};
 use tracing::warn;
 
 use crate::log::{self, InitialLog, Salvaged};
 use crate::offline::DataDirs;
 use crate::raft::types::LogId;
-use runtime::{Config, Fault, durable};
 
 /// In the log directory: a random number. It moves with the directory.
 const ID_FILE: &str = "ID";

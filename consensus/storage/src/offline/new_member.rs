@@ -8,6 +8,7 @@ use std::path::PathBuf;
 
 use machine::{Record, RecordKey};
 use proto::ClusterId;
+use runtime::{Config, Fault};
 
 use super::data_dirs::DataDirs;
 use super::restore::membership;
@@ -15,7 +16,6 @@ use super::staging_lock::StagingLock;
 use crate::log::{self, InitialLog};
 use crate::raft::types::{LogId, Vote};
 use crate::state::{AppliedPosition, StagedState};
-use runtime::{Config, Fault};
 
 /// A member's data, which stays in a staging directory until it is finished.
 pub struct NewMember {

@@ -11,13 +11,13 @@ use std::fs;
 use std::path::PathBuf;
 
 use proto::ClusterId;
+use runtime::clock;
+use runtime::{Config, Fault};
 
 use super::data_dirs::{DIVERGED_PREFIX, DataDirs};
 use super::files::{io_fault, sync_parent};
 use crate::log::{self, InitialLog, OfflineLog};
 use crate::state;
-use runtime::clock;
-use runtime::{Config, Fault};
 
 /// The damage found, and the result.
 #[derive(Clone, Debug)]

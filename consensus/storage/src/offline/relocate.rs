@@ -4,9 +4,10 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
+use runtime::Fault;
+
 use super::data_dirs::DataDirs;
 use super::files::{change_owner, io_fault};
-use runtime::Fault;
 
 /// Files that are recreated at startup. Closing a `LOCK` after copying it would also release it.
 const NOT_COPIED: [&str; 2] = ["LOCK", "ballast"];

@@ -7,12 +7,12 @@
 use std::path::PathBuf;
 
 use proto::MemberId;
+use runtime::{Config, Fault};
 
 use super::data_dirs::{DataDirLocks, DataDirs};
 use super::force_new_ensemble::{LoadedSurvivor, load, replace_data, single_member};
 use crate::log::OfflineLog;
 use crate::raft::types::LogId;
-use runtime::{Config, Fault};
 
 /// The id of a single server without `myid`.
 const UNNUMBERED: MemberId = MemberId::new(0);

@@ -5,12 +5,12 @@ use std::path::Path;
 use machine::{Applied, Command, Machine};
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
+use runtime::Fault;
 
 use super::inspect::LogPosition;
 use crate::entry;
 use crate::log::OfflineLog;
 use crate::raft::types::{Batch, LogId};
-use runtime::Fault;
 
 /// Applies all committed entries to an empty state, and passes each command with its outcome to
 /// `each`. Returns the last position.

@@ -21,6 +21,7 @@ use proto::limits::PEER_MESSAGE_BYTES_MAX;
 use proto::state::backup_part::Part;
 use proto::state::{BackupHead, BackupPart};
 use proto::{ClusterId, MemberId, Zxid};
+use runtime::{Config, Fault};
 
 use super::data_dirs::DataDirs;
 use super::force_new_ensemble::replace_data;
@@ -28,7 +29,6 @@ use super::inspect::LogPosition;
 use crate::raft::types::{LogId, Membership};
 use crate::snapshot::Checksum;
 use crate::snapshot::backup::{FORMATS, MAGIC, records_of};
-use runtime::{Config, Fault};
 
 /// The verified contents of a backup.
 #[derive(Clone, Debug)]

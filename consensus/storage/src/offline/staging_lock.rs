@@ -7,9 +7,10 @@ use std::fs::{File, TryLockError};
 use std::io::ErrorKind;
 use std::path::Path;
 
-use super::files::{delete, io_fault};
 use runtime::Fault;
 use runtime::create_private_dir;
+
+use super::files::{delete, io_fault};
 
 /// The lock on a staging directory. Nobody deletes the directory while the lock is held.
 pub(super) struct StagingLock(File);

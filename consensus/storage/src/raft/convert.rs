@@ -1,16 +1,15 @@
 //! Converts openraft types to protobuf and back, for the disk and for messages between members.
 
-use proto::MemberId;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use openraft::BasicNode;
+use proto::MemberId;
 use proto::state;
+use runtime::Fault;
 use tokio::time::Instant;
 
 use crate::raft::types::{LogId, Membership, StoredMembership, Vote};
-use runtime::Fault;
 
 /// Encodes a log position.
 pub fn encode_log_id(log_id: &LogId) -> state::Position {

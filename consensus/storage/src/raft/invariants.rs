@@ -6,8 +6,9 @@
 
 use std::io;
 
-use super::types::{LogId, Vote, term_of};
 use runtime::Fault;
+
+use super::types::{LogId, Vote, term_of};
 
 /// A step that Raft must never ask for.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]

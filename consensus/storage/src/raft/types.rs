@@ -1,11 +1,11 @@
 //! Defines the openraft type configuration.
 
-use proto::MemberId;
 use std::fmt;
 
 use bytes::Bytes;
 use openraft::impls::{BasicNode, BoxedErrorSource, InlineBatch, OneshotResponder, leader_id_std};
 use openraft::{OptionalSend, RaftTypeConfig};
+use proto::MemberId;
 
 /// The types with which this crate uses openraft.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

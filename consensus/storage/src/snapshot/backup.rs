@@ -20,14 +20,14 @@ use proto::state;
 use proto::state::backup_part::Part;
 use proto::state::{BackupHead, BackupPart, BackupTail};
 use proto::{ClusterId, MemberId, Zxid};
+use runtime::Fault;
+use runtime::clock;
+use runtime::lower_priority;
 use tokio::sync::mpsc;
 
 use crate::raft::convert;
 use crate::snapshot::Checksum;
 use crate::state::{ReadView, decode_record};
-use runtime::Fault;
-use runtime::clock;
-use runtime::lower_priority;
 
 /// The first bytes of every backup.
 pub(crate) const MAGIC: &[u8] = b"corral backup\n";

@@ -3,11 +3,11 @@
 use bytes::Bytes;
 use prost::Message;
 use proto::state;
+use runtime::Fault;
 
 use crate::raft::types::SnapshotMeta;
 use crate::snapshot::{Checksum, SnapshotHandle};
 use crate::state::{SnapshotWriter, StateStore};
-use runtime::Fault;
 
 /// Writes the chunks to a second state, which is deleted on drop if it is unfinished.
 pub struct SnapshotReceiver {

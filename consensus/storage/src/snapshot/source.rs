@@ -11,11 +11,11 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared, ready};
 use parking_lot::Mutex;
 use proto::limits;
+use runtime::Fault;
 use tokio::sync::mpsc;
 
 use crate::raft::types::SnapshotMeta;
 use crate::state::{AppliedPosition, PendingView, ReadView, ReceivedSnapshot, StateStore};
-use runtime::Fault;
 
 /// A snapshot of this member's state or one received from a peer, held until it is dropped.
 #[derive(Clone)]

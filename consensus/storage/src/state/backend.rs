@@ -14,6 +14,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use machine::{Machine, Record, RecordKey};
 use proto::state;
+use runtime::Fault;
 use tokio::sync::{mpsc, oneshot};
 
 use super::database::Database;
@@ -22,7 +23,6 @@ use super::position::AppliedPosition;
 use crate::disk_space::SpaceGuard;
 use crate::raft::types::LogId;
 use crate::replica::Replica;
-use runtime::Fault;
 
 /// The state store of this member. Clones share it.
 #[derive(Clone)]

@@ -21,6 +21,7 @@ use rocksdb::properties::{BASE_LEVEL, CURRENT_SUPER_VERSION_NUMBER, ESTIMATE_NUM
 use rocksdb::{
     CStrLike, DB, IngestExternalFileOptions, Options, SnapshotWithThreadMode, WriteBatch, WriteOptions,
 };
+use runtime::Fault;
 
 use super::batch::StateBatch;
 use super::blob_files::{self, BlobFiles};
@@ -30,7 +31,6 @@ use super::record::RECOVERY_HINT;
 use super::scan::{read_error, rejected_data, scan};
 use super::{history_pack, keys, options};
 use crate::disk_space::SpaceGuard;
-use runtime::Fault;
 
 /// An open database, closed on drop.
 pub struct Database {

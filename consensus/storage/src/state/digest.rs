@@ -16,13 +16,13 @@ use machine::{Digest, Record};
 use prost::Message;
 use proto::limits::{DIGEST_TIMEOUT, DIGESTS_KEPT_MAX, SNAPSHOT_CHUNKS_AHEAD_MAX};
 use proto::{Zxid, state};
+use runtime::Fault;
+use runtime::{lower_priority, watch_channel};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
 use crate::state::{PendingView, ReadView, StateStore, decode_record};
-use runtime::Fault;
-use runtime::{lower_priority, watch_channel};
 
 /// The digest of a state at one log position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -16,13 +16,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use machine::Machine;
 use proto::limits::PERSIST_RECORDS_PER_WRITE_MAX;
+use runtime::Fault;
+use runtime::{create_private_dir, durable};
 
 use super::batch::StateBatch;
 use super::database::Database;
 use super::position::AppliedPosition;
 use crate::disk_space::SpaceGuard;
-use runtime::Fault;
-use runtime::{create_private_dir, durable};
 
 const CURRENT: &str = "CURRENT";
 const PREFIX: &str = "state-";

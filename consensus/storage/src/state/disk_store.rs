@@ -17,6 +17,8 @@ use futures_util::future::BoxFuture;
 use machine::Machine;
 use parking_lot::{Mutex, RwLock};
 use proto::{limits, state};
+use runtime::Fault;
+use runtime::drop_in_background;
 use tokio::sync::{Mutex as AsyncMutex, mpsc, oneshot, watch};
 use tracing::error;
 
@@ -33,8 +35,6 @@ use super::write_buffer::{Changes, WriteBuffer};
 use crate::disk_space::SpaceGuard;
 use crate::raft::types::LogId;
 use crate::replica::Replica;
-use runtime::Fault;
-use runtime::drop_in_background;
 
 /// The state store of this member on disk.
 pub(super) struct DiskStore {

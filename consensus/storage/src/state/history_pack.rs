@@ -10,10 +10,10 @@ use machine::{Record, RecordKey};
 use prost::Message;
 use proto::limits::BLOB_BYTES_MIN;
 use proto::{Zxid, state};
+use runtime::Fault;
 
 use super::keys;
 use super::record;
-use runtime::Fault;
 
 /// Bytes of history after which a record is full. It is small, because the record stays until its
 /// last transaction is deleted, and should not go into a blob file.

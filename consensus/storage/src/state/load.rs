@@ -11,11 +11,11 @@ use bytes::Bytes;
 use machine::{Machine, Record, RecordKey, RestoreError};
 use proto::{Zxid, state};
 use rocksdb::{DB, SnapshotWithThreadMode};
+use runtime::Fault;
 
 use super::record::{self, RECOVERY_HINT};
 use super::scan::{RecordBatch, scan};
 use super::{history_pack, keys};
-use runtime::Fault;
 
 /// Batches that may wait for each decoder and for the builder.
 const QUEUED_BATCHES_MAX: usize = 4;

@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 
 use machine::{Machine, Record, RecordKey};
 use proto::limits::PERSIST_RECORDS_PER_WRITE_MAX;
+use runtime::Fault;
 
 use super::batch::StateBatch;
 use super::database::Database;
 use super::directory::DatabaseDirs;
 use super::position::AppliedPosition;
-use runtime::Fault;
 
 /// Whether `root` holds a state, even a damaged one.
 pub fn exists_in(root: &Path) -> bool {

@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 
 use prost::Message;
 use proto::{MemberId, state};
+use runtime::Fault;
 
 use crate::lineage::AppliedLineage;
 use crate::raft::convert;
 use crate::raft::types::{LogId, Membership, SnapshotMeta, StoredMembership};
-use runtime::Fault;
 
 /// The position of a state in the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -10,13 +10,13 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use prost::Message;
 use proto::{limits, state};
+use runtime::Fault;
+use runtime::lower_priority;
 use tokio::sync::oneshot;
 
 use super::backend::{ChunkSender, ReadView};
 use super::database::Database;
 use super::position::AppliedPosition;
-use runtime::Fault;
-use runtime::lower_priority;
 
 /// A view, and the thread that holds it.
 pub(super) struct DiskView {

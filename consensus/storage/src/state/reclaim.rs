@@ -14,13 +14,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::limits::DISK_CHECK_INTERVAL;
+use runtime::Fault;
 use tokio::time::{Instant, sleep};
 use tracing::info;
 
 use super::StateStore;
 use super::database::Database;
 use crate::disk_space::DiskSpace;
-use runtime::Fault;
 
 /// The least garbage that is worth a pass, in the units of `SpaceGuard::unit`. It is half of what a
 /// low disk must free to recover.

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use rocksdb::{DB, IterateBounds, ReadOptions, SnapshotWithThreadMode};
+use runtime::Fault;
 
 use super::record::RECOVERY_HINT;
-use runtime::Fault;
 
 /// Bytes of a batch.
 const BATCH_BYTES: usize = 256 << 10;

@@ -9,9 +9,9 @@ use std::sync::LazyLock;
 
 use proto::limits::SST_FILE_BYTES;
 use rocksdb::{Error, Options, SstFileWriter};
+use runtime::Fault;
 
 use super::options;
-use runtime::Fault;
 
 /// The same options as those of the database.
 static OPTIONS: LazyLock<Options> = LazyLock::new(options::common);

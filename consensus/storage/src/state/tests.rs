@@ -11,13 +11,13 @@ use machine::{
 use prost::Message;
 use proto::request::{Create, Write};
 use proto::{Acl, Attachment, MemberId, OpCode, Seq, SessionId, Text, state};
+use runtime::Fault;
 use tokio::sync::mpsc;
 
 use super::database::Database;
 use super::{AppliedPosition, StateStore, decode_record, keys};
 use crate::raft::types::member_ids;
 use crate::raft::types::{LogId, Membership, StoredMembership};
-use runtime::Fault;
 
 /// A state machine that applies entries as `Applier` does.
 pub(crate) struct TestState {

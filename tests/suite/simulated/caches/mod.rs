@@ -137,7 +137,7 @@ impl Workload for CacheWorkload {
         self.members.remove(member);
     }
 
-    fn has_older_builds(&self) -> bool {
+    fn has_previous_build(&self) -> bool {
         false
     }
 

@@ -7,10 +7,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use runtime::Fault;
+
 use super::frame::{self, DecodedChange};
 use super::segment::Segment;
 use crate::log::recovery::gap;
-use runtime::Fault;
 
 /// The metadata records and the positions of the entries.
 ///

@@ -7,6 +7,8 @@
 use std::fs;
 use std::path::Path;
 
+use runtime::Fault;
+
 use super::Journal;
 use super::frame;
 use super::segment::{HEADER_SIZE, Segment};
@@ -14,7 +16,6 @@ use super::tests::{entries, entry, files, open};
 use crate::log::disk::Disk;
 use crate::log::keys::OVERLAP_TAG;
 use crate::log::write_batch::LogBatch;
-use runtime::Fault;
 
 /// Overlapping frames were padded to the end of a page.
 const PAGE_BYTES: usize = 4_096;

@@ -16,11 +16,12 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use runtime::Fault;
+
 use super::frame::{self, Frame};
 use super::index::JournalIndex;
 use super::segment::{HEADER_SIZE, Segment};
 use crate::log::record::RECOVERY_HINT;
-use runtime::Fault;
 
 /// The read-ahead size, because entries are mostly read in sequence.
 const WINDOW_BYTES: usize = 64 << 10;

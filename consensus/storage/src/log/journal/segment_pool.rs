@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use proto::limits::LOG_SPARE_SEGMENTS_MAX;
+use runtime::lower_priority;
 
 use super::segment::{JournalDir, Segment, SpareFile};
-use runtime::lower_priority;
 
 /// Files that are ready to become segments.
 #[derive(Debug)]

@@ -10,6 +10,7 @@ use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
+use runtime::Fault;
 
 use super::{Journal, JournalWriter, segment};
 use crate::log::disk::{Disk, LogLimits};
@@ -17,7 +18,6 @@ use crate::log::keys;
 use crate::log::recovery::LogReader;
 use crate::log::write_batch::LogBatch;
 use crate::raft::types::{Batch, Entry, LogId};
-use runtime::Fault;
 
 /// Bytes that a disk writes atomically.
 const SECTOR: usize = 512;

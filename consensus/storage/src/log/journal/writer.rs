@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::limits::{DIRTY_BYTES_MAX, LOG_LARGE_FRAME_BYTES, LOG_SEGMENT_BYTES_MIN};
+use runtime::Fault;
 use rustix::fs::{FallocateFlags, fallocate};
 
 use super::Journal;
@@ -19,7 +20,6 @@ use super::segment_pool::SegmentPool;
 use crate::disk_space::SpaceGuard;
 use crate::log::disk::Disk;
 use crate::log::write_batch::LogBatch;
-use runtime::Fault;
 
 /// The only writer of a journal.
 pub(in crate::log) struct JournalWriter {

@@ -1,11 +1,11 @@
 //! Damages, replaces and copies the simulated disk of a log.
 
 use openraft::entry::RaftEntry;
+use runtime::rng::SimRng;
 
 use super::{LogImage, SimLogDisk};
 use crate::log::{keys, record};
 use crate::raft::types::{Entry, LogId};
-use runtime::rng::SimRng;
 
 impl SimLogDisk {
     /// Flips one bit of the last entry, because an older one could soon be purged. Returns false if

@@ -18,6 +18,11 @@ use openraft::entry::RaftEntry;
 use parking_lot::Mutex;
 use prost::Message;
 use proto::state;
+use runtime::Fault;
+use runtime::injected_bugs::Bug;
+use runtime::invariant_checker::InvariantChecker;
+use runtime::rng::{SimRng, sleep_unless_zero};
+use runtime::sim_process::SimProcess;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -31,11 +36,6 @@ use super::write_batch::{LogBatch, LogChange};
 use super::writer::LogWriter;
 use crate::raft::convert;
 use crate::raft::types::{Entry, LogId};
-use runtime::Fault;
-use runtime::injected_bugs::Bug;
-use runtime::invariant_checker::InvariantChecker;
-use runtime::rng::{SimRng, sleep_unless_zero};
-use runtime::sim_process::SimProcess;
 
 /// Bytes of entries in memory: few, so that some reads go to the disk.
 const MEMORY: usize = 2_000;

@@ -1,17 +1,17 @@
 //! Exposes the vote, the log's end and the running fsyncs, without waiting for Raft or the disk.
 
-use proto::MemberId;
 use std::fmt::{self, Debug, Formatter};
 use std::ops::Range;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use proto::MemberId;
+use runtime::watch_channel;
+use runtime::work_clock::WorkClock;
 use tokio::time::Instant;
 
 use super::{LogMetadata, SharedEntryCache};
 use crate::raft::types::{Entry, LogId, Vote};
-use runtime::watch_channel;
-use runtime::work_clock::WorkClock;
 
 /// What the log knows in memory. It keeps no file open, so it may outlive the log.
 #[derive(Clone)]

@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use machine::{FeatureLevel, GlobalsRecord, Machine, Record, RecordKey};
+use runtime::Fault;
+use runtime::invariant_checker::{hash_bytes, mix_hash};
 
 use crate::state::load::decode_record;
 use crate::state::position::AppliedPosition;
 use crate::state::{keys, record};
-use runtime::Fault;
-use runtime::invariant_checker::{hash_bytes, mix_hash};
 
 /// An encoded key, shared because images are copied often.
 pub(super) type EncodedKey = Arc<[u8]>;

@@ -9,18 +9,18 @@ mod store;
 use std::ops::Range;
 use std::sync::Arc;
 
+use image::{Changes, StateImage};
 use machine::Machine;
 use parking_lot::Mutex;
-
-use super::backend::StateStore;
-use super::position::AppliedPosition;
-use crate::raft::types::LogId;
-use image::{Changes, StateImage};
 use runtime::Fault;
 use runtime::injected_bugs::Bug;
 use runtime::rng::SimRng;
 use runtime::sim_process::SimProcess;
 use store::SimStateStore;
+
+use super::backend::StateStore;
+use super::position::AppliedPosition;
+use crate::raft::types::LogId;
 
 /// The content of a state, which survives restarts of its member. Clones share it.
 #[derive(Clone)]

@@ -10,6 +10,10 @@ use futures_util::future::BoxFuture;
 use machine::Machine;
 use parking_lot::Mutex;
 use proto::state;
+use runtime::Fault;
+use runtime::injected_bugs::{Bug, is_injected};
+use runtime::rng::{SimRng, sleep_unless_zero};
+use runtime::watch_channel;
 
 use super::image::{Checksums, StateImage};
 use super::store::WrittenPosition;
@@ -17,10 +21,6 @@ use super::{ChecksumListener, SimStateDisk};
 use crate::state::backend::{ChunkSender, ReadView, ReceivedSnapshot, SnapshotWriter};
 use crate::state::position::AppliedPosition;
 use crate::state::read_view;
-use runtime::Fault;
-use runtime::injected_bugs::{Bug, is_injected};
-use runtime::rng::{SimRng, sleep_unless_zero};
-use runtime::watch_channel;
 
 /// A copy of the state at one position.
 pub(super) struct SimView {

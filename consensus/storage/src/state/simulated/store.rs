@@ -11,6 +11,10 @@ use futures_util::future::BoxFuture;
 use machine::{Record, RecordKey};
 use parking_lot::Mutex;
 use proto::limits;
+use runtime::Fault;
+use runtime::injected_bugs::{Bug, is_injected};
+use runtime::rng::{SimRng, sleep_unless_zero};
+use runtime::watch_channel;
 use tokio::sync::{mpsc, oneshot};
 
 use super::image::{Changes, Checksums, StateImage};
@@ -20,10 +24,6 @@ use crate::raft::types::LogId;
 use crate::state::backend::{PendingView, ReadView, SnapshotWriter, StateBackend};
 use crate::state::position::AppliedPosition;
 use crate::state::{keys, record};
-use runtime::Fault;
-use runtime::injected_bugs::{Bug, is_injected};
-use runtime::rng::{SimRng, sleep_unless_zero};
-use runtime::watch_channel;
 
 /// Milliseconds until a view is open.
 const VIEW_DELAY_MILLIS: Range<u64> = 0..4;
