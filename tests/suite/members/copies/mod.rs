@@ -1,5 +1,6 @@
 //! Tests disks that are copied, restored or lost, and ensembles that move to other addresses.
 
+mod different_data;
 mod losses;
 mod moves;
 mod old_logs;

@@ -30,10 +30,20 @@ const AS_SUPER: &str = "--auth digest:super:test";
 const ALICE_ID: &str = "alice:aYXlLOpEooaV1cRAvUL1fp9Qt7E=";
 const AS_ALICE: &str = "--auth digest:alice:secret";
 
-fn start(members: usize, lines: &str) -> Ensemble {
+fn options(members: usize) -> EnsembleOptions {
     let common = format!("DigestAuthenticationProvider.superDigest={SUPER_ID}\nmaxSessionTimeout=3600000");
-    let options = EnsembleOptions::members(members).with_admin().with_config_line(&common);
-    Ensemble::start(&options.with_config_line(lines))
+    EnsembleOptions::members(members).with_config_line(&common)
+}
+
+fn start(members: usize, lines: &str) -> Ensemble {
+    Ensemble::start(&options(members).with_admin().with_config_line(lines))
+}
+
+/// Starts ZooKeeper, which cannot set counters and versions.
+fn start_zookeeper() -> Ensemble {
+    let mut options = options(1);
+    options.server = harness::ServerKind::Apache39;
+    Ensemble::start(&options)
 }
 
 /// A command for this ensemble, in the directory of member 1. Spaces separate its arguments.

@@ -1,8 +1,8 @@
 //! Tests that versions and sequence counters are restored, at a cost proportional to the data.
 //!
-//! A parent's *counter* gives the number of its next sequential child. From feature level 3 on,
-//! `corral load` sets counters and versions with one operation. Without it, a counter can only be
-//! raised by creating and deleting children.
+//! A parent's *counter* gives the number of its next sequential child. In Corral, `corral load`
+//! sets counters and versions with one operation. In ZooKeeper, a counter can only be raised by
+//! creating and deleting children.
 
 use harness::Op;
 use harness::watches::Watch;
@@ -36,21 +36,14 @@ fn old_queue_returns_with_two_changes_and_keeps_its_numbers_through_a_restart() 
 }
 
 #[test]
-fn server_without_the_operation_says_what_will_differ_before_it_writes() {
-    let ensemble = start(1, "corral.featureLevelMax=2");
+#[ignore = "needs Java: run `make test-all`"]
+fn load_into_zookeeper_says_what_will_differ_before_it_writes() {
+    let ensemble = super::start_zookeeper();
     write_dump(&ensemble, old_queue());
 
     expect(&ensemble, "load file --edited", 1, "takes 549999 creations and deletions");
     let report = expect(&ensemble, "load file --edited --counters none --dry-run", 0, "cannot set versions");
     assert!(report.contains("missing /queue\ncounter_behind /queue\nversion_behind /queue\n"), "{report}");
-
-    // The operation must not enter the log, because an older member could not read it.
-    let mut client = ensemble.open(1);
-    let mut other = ensemble.open(1);
-    let before = other.call(&Op::sync("/")).zxid;
-    let raise = Op::raise_counters(&ZnodeCounters { path: "/".into(), ..ZnodeCounters::default() });
-    assert_eq!(client.call(&raise).err, proto::Code::Unimplemented.to_wire());
-    assert_eq!(other.call(&Op::sync("/")).zxid, before);
 }
 
 #[test]

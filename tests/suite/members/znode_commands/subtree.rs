@@ -156,12 +156,17 @@ fn existing_znodes_change_only_by_choice() {
 
 #[test]
 fn counters_are_restored_as_chosen() {
-    ["", "corral.featureLevelMax=2"].into_iter().for_each(check_choices_of_counters);
+    check_choices_of_counters(&start(1, ""));
 }
 
-fn check_choices_of_counters(line: &str) {
-    let ensemble = start(1, line);
-    let mut client = open_as_super(&ensemble, 1);
+#[test]
+#[ignore = "needs Java: run `make test-all`"]
+fn counters_are_restored_as_chosen_in_zookeeper() {
+    check_choices_of_counters(&super::start_zookeeper());
+}
+
+fn check_choices_of_counters(ensemble: &Ensemble) {
+    let mut client = open_as_super(ensemble, 1);
     client.succeed_all(["/a", "/a/ids", "/a/queue", "/a/times", "/a/times/1700000000"].map(create));
     for parent in ["/a/ids", "/a/queue", "/a/times"] {
         let step = [create(&format!("{parent}/x")), Op::delete(&format!("{parent}/x"))];
@@ -174,7 +179,7 @@ fn check_choices_of_counters(line: &str) {
         ("/default", "--existing refuse", "counter_advanced 3", [1_200, 1_201, 1_201]),
         ("/none", "--counters none", "counter_behind 3", [0, 1, 1]),
     ] {
-        expect(&ensemble, &format!("copy /a {copy} {option}"), 0, text);
+        expect(ensemble, &format!("copy /a {copy} {option}"), 0, text);
         let next = ["ids", "queue", "times"].map(|name| next_number(&mut client, &format!("{copy}/{name}")));
         assert_eq!(next, expected, "{copy}");
     }
