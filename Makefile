@@ -18,6 +18,7 @@ export CARGO_BUILD_JOBS
 TARGET = "$${CARGO_TARGET_DIR:-$(CURDIR)/target}"
 BUILT = $(TARGET)/release/corral
 NEED = deploy/build/prerequisites.sh
+PREPARE = tests/external/downloads/prepare.sh
 COMPOSE = $$(docker compose version >/dev/null 2>&1 && echo docker compose || echo docker-compose)
 UNDER_TEST = CORRAL_BIN=$${CORRAL_BIN:-$(TARGET)/debug/corral} $(if $(SEED),CORRAL_SEED=$(SEED))
 # Tests of processes wait most of the time, so both runners use more threads than there are cores.
@@ -25,17 +26,10 @@ CARGO_TEST = RUST_TEST_THREADS=$${RUST_TEST_THREADS:-8} cargo test --locked --no
 HAS_NEXTEST = $(shell PATH="$(PATH)" command -v cargo-nextest)
 TESTS = $(if $(HAS_NEXTEST),$(NEXTEST) --no-tests warn,$(UNDER_TEST) $(CARGO_TEST))
 TIMERS = $(if $(CORRAL_FULL_SIZE),,CORRAL_SLOW_TIMERS=1)
-UNOPTIMIZED = --config .cargo/unoptimized.toml
-# The unit tests of `consensus` compile that crate a second time, which is quick only unoptimized.
-# Rust 1.95 can crash on its incremental cache, and no gate may depend on an earlier build.
-FIRST_PART = $(UNOPTIMIZED) --config profile.dev.package.consensus.incremental=false --package consensus --lib
-SECOND_PART = --workspace --exclude consensus --exclude tools
 # The test programs for the Rust client libraries are no part of the workspace.
 RUST_CLIENTS = --manifest-path tests/external/clients/faults/rust/Cargo.toml
 NEXTEST = $(UNDER_TEST) cargo nextest run --locked
 TOOL = CORRAL_BIN=$${CORRAL_BIN:-$(BUILT)} cargo run --locked --release -p tools --bin
-# Some targets also take their arguments under these names.
-ARGS ?= $(AUDIT)$(BENCH)$(COMPARE)$(FAILOVER)$(FAULTS)
 
 # Line numbers cost build time, so only packages have them by default. This is a compiler flag,
 # because a change of Cargo's profile would rename the functions that a PGO profile lists.
@@ -43,36 +37,44 @@ packages: DEBUGINFO = line-tables-only
 DEBUGINFO_FLAG = $(if $(DEBUGINFO),--config "target.'cfg(unix)'.rustflags=['-Cdebuginfo=$(DEBUGINFO)']")
 PGO_FLAG = $(if $(PGO),--config $(TARGET)/profiling/use.toml)
 OPTIMIZED = $(DEBUGINFO_FLAG) $(PGO_FLAG)
+TRAIN = $(if $(PGO),$(NEED) profile && deploy/build/profile.sh)
 
 help:
 	@sed -nE 's/^##@ (.*)/\n\1/p; s/^([a-z-]+):.*## /  \1\t/p' Makefile | tail -n +2 | expand -t 22
 
 ##@ Every day
 
+server: ## build the development server, target/debug/corral
+	@$(NEED) build
+	@cargo build --locked --bin corral --bin corral-kerberos
+
 run: server ## start three members of the development build; Ctrl-C stops them
 	@echo 'This is the development build. For benchmarks, run `make build && target/release/corral ensemble`.'
 	@exec $(TARGET)/debug/corral ensemble
 
-test-quick: ## run the unit tests and the traces of the state machine, unoptimized (CRATE=consensus selects one crate)
+test: ## run the unit tests, the simulations and real members (ONLY=failover selects by name, SEED=1000 other seeds)
 	@$(NEED) build members
-	@$(TESTS) $(UNOPTIMIZED) --lib $(if $(CRATE),--package $(CRATE),--test suite) $(ONLY)
-
-test: ## also run the simulations and real members (ONLY=failover selects by name, SEED=1000 other seeds)
-	@$(NEED) build members
-	@$(TIMERS) $(TESTS) $(FIRST_PART) $(ONLY)
-	@$(TIMERS) $(TESTS) $(SECOND_PART) $(ONLY)
+	@$(TIMERS) $(TESTS) $(ONLY)
 
 test-all: test test-rest ## also run the tests that need Java, Docker or root
 
 # The workspace always has the feature `simulation`, so the server is also checked as it is released.
-lint: fmt lint-scripts lint-workflows doc deny ## check formatting, lints, documentation and dependencies
+lint: ## check formatting, lints, documentation and dependencies
+	@$(NEED) build deny
+	@cargo fmt --all --check
+	@cargo fmt $(RUST_CLIENTS) --check
+	@deploy/build/lint_scripts.sh
+	@deploy/build/lint_workflows.sh
+	@RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --no-deps --quiet
+	@cargo deny --workspace --log-level error check bans licenses sources
 	@cargo clippy --locked --workspace --lib --bins --tests --benches -- -D warnings
 	@cargo clippy --locked --workspace --test '*' -- -D warnings
 	@cargo check --locked --package corral
 	@cargo clippy --locked $(RUST_CLIENTS) --target-dir $(TARGET)/rust-clients -- -D warnings
 
-build: $(if $(PGO),profile) ## build the optimized server, target/release/corral (PGO=1 trains it first)
+build: ## build the optimized server, target/release/corral (PGO=1 trains it first)
 	@$(NEED) build
+	@$(TRAIN)
 	@cargo $(OPTIMIZED) build --locked --release -p corral
 
 up: image ## start three members in containers, with client ports 2181 to 2183
@@ -86,16 +88,17 @@ down: ## stop the containers and keep their volumes
 ##@ More tests
 
 # Without this, a background load also pauses between its writes, and faults meet few of them.
-test-integration test-rest check-packages check-switches failover: export CORRAL_FULL_SIZE = 1
+test-integration test-rest check-packages check-switches: export CORRAL_FULL_SIZE = 1
 
-test-integration: server integration-packages ## run the part of test-rest that CI runs: real clients, an upgrade, a package, compose
+test-integration: server ## run the part of test-rest that CI runs: real clients, an upgrade, a package, compose
+	@$(PREPARE) integration
 	@deploy/build/previous_release.sh >/dev/null
 	@deploy/build/static.sh --debug
 	@source <(tests/external/downloads/containers.sh $(TARGET)/static/corral --basic) && \
 		$(TESTS) --profile integration $(REST) $(ONLY)
 
-test-rest: server test-packages ## run only what test-all adds to test (ONLY=kerberos)
-	@for version in 3.4.14 3.5.9 3.6.3; do tests/external/downloads/jars.sh $$version || exit 1; done >/dev/null
+test-rest: server ## run only what test-all adds to test (ONLY=kerberos)
+	@$(PREPARE) all
 	@deploy/build/previous_release.sh >/dev/null
 	@deploy/build/static.sh --debug
 	@cargo build --locked --workspace --bin comparison
@@ -110,20 +113,6 @@ test-full-size: ## run `make test` with the sizes of production, and with more s
 	@CORRAL_FULL_SIZE=1 NEXTEST_TEST_THREADS=3 $(MAKE) test
 	@CORRAL_SEEDS=1500 $(TESTS) --lib --package node_migration --package node_explain
 
-test-stalled: test-programs ## run `make test`, and pause its processes for 2 s every 30 s (EVERY=30)
-	@tests/tools/stall.sh 2 $(or $(EVERY),30) $(MAKE) test
-
-kazoo: server ## run kazoo's own tests that pass against ZooKeeper 3.9.5, except three with a race in the test
-	@$(NEED) python kerberos nextest
-	@$(NEXTEST) --test third_party kazoos_own
-
-go-zookeeper: build zookeeper ## run go-zookeeper's own tests against ZooKeeper 3.9.5 and Corral
-	@$(NEED) go
-	@tests/external/clients/go/run.sh $(BUILT)
-
-lint-scripts: ## check only the console's files, the Python files and the shell scripts
-	@deploy/build/lint_scripts.sh
-
 bless: ## rewrite generated code, golden traces, revealing seeds, and the generated parts of the manual
 	@$(NEED) build nextest
 	@UPDATE_GOLDENFILES=1 $(NEXTEST) -E \
@@ -134,13 +123,11 @@ workspace-hack: ## unify the features of the dependencies again, after a change 
 	@$(NEED) hakari
 	@cargo hakari generate
 
-apache: server clients ## record the expected output of clients from ZooKeeper itself
+apache: server ## record the expected output of clients from ZooKeeper itself
+	@$(PREPARE) clients
 	@$(NEED) members nextest
 	@CORRAL_GOLDEN_FROM_APACHE=1 $(NEXTEST) --test members --test third_party \
 		clients::zkcli the_c_client kazoos_own output_forms kinds_of_certificates
-
-test-packages: clients ## install everything that test-all needs
-	@$(NEED) image members proxies monitoring browser strace qemu nextest
 
 ##@ Long checks
 
@@ -165,21 +152,21 @@ check-starts: server ## search all states of three starting members, and replay 
 faults: build ## check all replies while members fail or are overloaded: 15 minutes (ARGS="--minutes 240 --kinds kill,halves")
 	@$(TOOL) faults -- $(ARGS)
 
-audit-clients: build clients ## check the caches of Java, Curator, C, kazoo and Go under faults: 5 minutes (ARGS=--apache)
-	@$(TOOL) client-audit -- $(or $(ARGS),--events 1000000)
+check-watches: build ## check the caches of real clients, and each event of all kinds of watches: 35 minutes (AUDIT=--apache ARGS="--seconds 60")
+	@$(PREPARE) clients
+	@$(TOOL) client-audit -- $(or $(AUDIT),--events 1000000)
+	@$(TOOL) watch-checker -- $(or $(ARGS),--kills 200)
 
-check-watches: ## also check each event of all kinds of watches: 30 minutes more (ARGS="--seconds 60")
-	@$(MAKE) audit-clients ARGS="$(AUDIT)"
-	@$(TOOL) watch-checker -- $(or $(subst $(AUDIT),,$(ARGS)),--kills 200)
-
-differential: build zookeeper ## compare all replies with those of ZooKeeper 3.9.5: an hour (ARGS="--seeds 20")
+differential: build ## compare all replies with those of ZooKeeper 3.9.5: an hour (ARGS="--seeds 20")
+	@$(PREPARE) zookeeper
 	@$(TOOL) differential -- $(or $(ARGS),--seeds 1000 --requests 1000 --pairs 2)
 
 soak: build ## take three members of 1 GiB through 30 days: an hour, as root (ARGS=--real-clock)
 	@$(NEED) python kerberos
 	@$(TOOL) soak -- $(ARGS)
 
-check-switches: build clients ## migrate real clients from ZooKeeper and back, with faults: an hour (SWITCHES=50)
+check-switches: build ## migrate real clients from ZooKeeper and back, with faults: an hour (SWITCHES=50)
+	@$(PREPARE) clients
 	@CORRAL_BIN=$(BUILT) CORRAL_SWITCHES=$(or $(SWITCHES),50) cargo test --locked --test third_party -- \
 		--nocapture --test-threads 1 migration::real_clients faults_at_random_moments
 
@@ -200,38 +187,20 @@ fuzz: ## fuzz all decoders of external input: 10 minutes each (FUZZ=60 DECODERS=
 
 ##@ Measurements
 
-bench: ## benchmark single functions, and count system calls (ARGS="restore --sample-count 50")
-	@cargo bench --locked -p proto -p machine -p consensus -p node_core --bench '*' -- $(ARGS)
-	@$(if $(ARGS),,$(MAKE) system-calls)
+bench: ## benchmark single functions (ARGS="restore --sample-count 50")
+	@cargo bench --locked -p proto -p machine -p consensus_storage -p node_core --bench '*' -- $(ARGS)
 
-benchmarks: build zookeeper ## measure the figures of the manual, and write its tables and its chart: an hour, as root
+benchmarks: build ## measure the figures of the manual, and write its tables and its chart: an hour, as root
+	@$(PREPARE) zookeeper
 	@$(NEED) members python network
 	@rm -f tests/tools/bench/report/*.json
-	@$(TOOL) comparison -- --store --sides zookeeper,corral --seconds 5
+	@$(TOOL) comparison -- --store --seconds 5
 	@UPDATE_GOLDENFILES=1 cargo test --locked --quiet --workspace --bin comparison manual::
 
-compare: build zookeeper ## compare the optimized build with ZooKeeper 3.9.5 and etcd: two hours (ARGS="--rows set-32 --turns 1" or STORMS=all)
+compare: build ## compare the optimized build with ZooKeeper 3.9.5: two hours (ARGS="--rows set-32 --runs 1")
+	@$(PREPARE) zookeeper
 	@$(NEED) members python
-	@$(if $(STORMS),,$(TOOL) comparison -- $(ARGS))
-	@$(if $(ARGS),,$(TOOL) storms -- $(filter-out all,$(STORMS)))
-
-compare-tls: ## compare reads and writes over TLS with ZooKeeper 3.9.5: five minutes (ARGS=another/corral)
-	@$(MAKE) compare ARGS="--rows tls-set-32x16,tls-set-1,tls-get-32x16 --seconds 5 $(if $(ARGS),--other-build $(ARGS))"
-
-compare-latency: ## compare single writes with ZooKeeper 3.9.5, also with distant members: seven minutes (ARGS=another/corral)
-	@$(MAKE) compare ARGS="--rows latency-0,latency-2,latency-40 --seconds 5 $(if $(ARGS),--other-build $(ARGS))"
-
-compare-watchers: build zookeeper ## take 10,000 watchers through bursts, beside ZooKeeper 3.9.5: 12 minutes (ARGS="corral leader creates")
-	@$(NEED) members
-	@$(TOOL) watchers -- $(ARGS)
-
-failover: build ## measure the pause after a kill (ARGS="--times 50"), and the table of faults as root (TABLE="--rows fsync")
-	@$(if $(CORRAL_TEST_SERVER),$(MAKE) zookeeper)
-	@$(if $(TABLE),,$(TOOL) failover-gap -- $(ARGS))
-	@$(if $(ARGS),,CORRAL_BIN=$(BUILT) tests/tools/bench/fault_table/run.sh $(TABLE))
-
-system-calls: build ## count the system calls and context switches for a write; needs perf and root
-	@CORRAL_BIN=$(BUILT) tests/tools/bench/system_calls.sh
+	@$(TOOL) comparison -- $(ARGS)
 
 ##@ Releases
 
@@ -244,24 +213,18 @@ image-zkcli: build ## build the image corral:zkcli, which also has Java and zkCl
 	@deploy/docker/context.sh && deploy/docker/add-zkcli.sh
 	@docker build --quiet --tag corral:zkcli deploy/docker/context
 
-packages: $(if $(PGO),profile) ## build a .deb, an .rpm and a .tar.gz in target/packages
+packages: ## build a .deb, an .rpm and a .tar.gz in target/packages
 	@$(NEED) build packages notices
+	@$(TRAIN)
 	@deploy/build/static.sh $(OPTIMIZED)
 	@deploy/packages/build.sh $(TARGET)/static/corral $(or $(PACKAGES),$(TARGET)/packages)
-
-profile: ## train the profile for PGO=1, unless it is up to date
-	@$(NEED) build profile
-	@deploy/build/profile.sh
-
-advisories: ## check the dependencies for known vulnerabilities; needs the internet
-	@$(NEED) deny
-	@cargo deny check advisories
 
 check-release: ## run all checks of a release whose inputs have changed: hours (ONLY="soak solr")
 	@deploy/build/checklist.sh $(ONLY)
 
 check-packages: export CORRAL_FAULTS = 50
-check-packages: test-packages packages ## test optimized packages, `cargo install` and all upgrades
+check-packages: packages ## test optimized packages, `cargo install` and all upgrades
+	@$(PREPARE) all
 	@deploy/build/previous_release.sh >/dev/null
 	@consensus/rocksdb_build/compare_bindings.sh
 	@source <(tests/external/downloads/containers.sh $(TARGET)/static/corral) && export CORRAL_BIN=$(TARGET)/static/corral && \
@@ -269,41 +232,3 @@ check-packages: test-packages packages ## test optimized packages, `cargo instal
 
 release: ## build and try PGO packages, checksums, licence notices and fixtures in target/releases
 	@deploy/build/release.sh
-
-# Steps of the targets above.
-
-server:
-	@$(NEED) build
-	@cargo build --locked --bin corral --bin corral-kerberos
-
-test-programs:
-	@$(NEED) build members
-	@cargo test --locked --no-run $(FIRST_PART)
-	@cargo test --locked --no-run $(SECOND_PART)
-
-integration-packages: clients
-	@$(NEED) image members packages notices installation nextest
-	@tests/external/downloads/debian-image.sh >/dev/null
-
-zookeeper:
-	@$(NEED) java python
-	@tests/external/downloads/jars.sh >/dev/null
-
-clients: zookeeper
-	@$(NEED) clients kerberos go
-	@tests/external/downloads/c-client.sh >/dev/null
-
-fmt:
-	@cargo fmt --all --check
-	@cargo fmt $(RUST_CLIENTS) --check
-
-lint-workflows:
-	@deploy/build/lint_workflows.sh
-
-doc:
-	@$(NEED) build
-	@RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --no-deps --quiet
-
-deny:
-	@$(NEED) deny
-	@cargo deny --workspace --log-level error check bans licenses sources

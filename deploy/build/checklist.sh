@@ -3,13 +3,14 @@
 #
 #     checklist.sh [STEP]…    by default all steps
 #
-# Each step is a make target, and all steps together take hours. A step that has passed is therefore
+# Most steps are make targets, and together they take hours. A step that has passed is therefore
 # skipped until its inputs change, and a failed step does not stop the others. The logs and results
 # are kept in target/checks. The exit code is 1 if any step failed.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 results=${CARGO_TARGET_DIR:-$PWD/target}/checks
+server=${CARGO_TARGET_DIR:-$PWD/target}/release/corral
 mkdir -p "$results"
 commit=$(git rev-parse --short=10 HEAD)
 
@@ -26,9 +27,9 @@ compiler=$(rustc --version)
 
 names=()
 declare -A arguments keys
-step() { # step NAME INPUTS [MAKE_ARGUMENTS]: the make target defaults to NAME
+step() { # step NAME INPUTS [COMMAND]: the command defaults to `make NAME`
     names+=("$1")
-    arguments[$1]=${3:-$1}
+    arguments[$1]=${3:-make $1}
     keys[$1]=$(hash_of <<<"$2 ${arguments[$1]} $compiler")
 }
 
@@ -37,33 +38,33 @@ step test "$everything"
 step test-rest "$everything"
 step test-full-size "$code"
 step check-packages "$code"
-step advisories "$dependencies_today"
-step simulate "$code" "simulate SEEDS=2000"
-step simulate-sessions "$code" "simulate-sessions SEEDS=2000"
+step advisories "$dependencies_today" "deploy/build/prerequisites.sh deny && cargo deny check advisories"
+step simulate "$code" "make simulate SEEDS=2000"
+step simulate-sessions "$code" "make simulate-sessions SEEDS=2000"
 for simulation in operator two_machines old_copies no_restore; do
-    step $simulation "$code" "simulate SEEDS=2000 SIMULATION=$simulation"
+    step $simulation "$code" "make simulate SEEDS=2000 SIMULATION=$simulation"
 done
 for simulation in recurring overload_costs session_lease every_cache; do
-    step $simulation "$code" "simulate-sessions SEEDS=2000 SIMULATION=$simulation"
+    step $simulation "$code" "make simulate-sessions SEEDS=2000 SIMULATION=$simulation"
 done
-step log-streams "$code" "simulate SEEDS=300 SIMULATION=ended_log_stream"
+step log-streams "$code" "make simulate SEEDS=300 SIMULATION=ended_log_stream"
 step check-starts "$code"
 step check-switches "$code"
 step faults "$programs"
 step check-watches "$programs"
 step differential "$programs"
-step go-zookeeper "$programs"
-step fuzz "$programs" "fuzz FUZZ=60"
+step go-zookeeper "$programs" "make build && tests/external/clients/go/run.sh $server"
+step fuzz "$programs" "make fuzz FUZZ=60"
 for scenario in $(sed -nE '/^SCENARIOS = /,/^]/s/^    (.*),$/\1/p' tests/external/kubernetes/scenarios.py); do
-    step "$scenario" "$programs" "check-kubernetes ONLY=$scenario"
+    step "$scenario" "$programs" "make check-kubernetes ONLY=$scenario"
 done
 for application in $(sed -nE 's/^    "(.*)": .*/\1/p' tests/external/applications/drivers/__init__.py); do
-    step "$application" "$programs" "check-applications ONLY=$application"
+    step "$application" "$programs" "make check-applications ONLY=$application"
 done
-step zuul-tests "$programs" "check-applications ONLY=zuul-tests"
+step zuul-tests "$programs" "make check-applications ONLY=zuul-tests"
 step soak "$programs"
-step fault-table "$programs" failover
-export TABLE="--jobs 6 --resume --output $results/fault-table-${keys[fault-table]}"
+step fault-table "$programs" "make build && CORRAL_BIN=$server tests/tools/bench/fault_table/run.sh \
+    --jobs 6 --resume --output $results/fault-table-$programs"
 
 for name in "$@"; do
     [ -n "${arguments[$name]:-}" ] || { echo "no step $name; choose from ${names[*]}" >&2; exit 2; }
@@ -88,8 +89,7 @@ for name in "${names[@]}"; do
     fi
 
     # ONLY selects the steps here. It must not reach the targets, which have an ONLY of their own.
-    # shellcheck disable=SC2086
-    if env -u ONLY -u MAKEFLAGS make ${arguments[$name]} >"$log" 2>&1; then
+    if env -u ONLY -u MAKEFLAGS bash -c "${arguments[$name]}" >"$log" 2>&1; then
         require_unchanged
         touch "$result.passed"
         echo passed

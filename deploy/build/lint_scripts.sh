@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Lints everything that is not Rust: the console's files with Deno, Python with Ruff and mypy, and
-# shell scripts with ShellCheck. `make lint-scripts` calls this. The first run installs the linters
+# shell scripts with ShellCheck. `make lint` calls this. The first run installs the linters
 # from PyPI into the cache.
 #
 #     lint_scripts.sh [--format]    --format reformats the files instead of checking their layout

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Trains the profile for profile-guided optimization (PGO). `make profile` calls this. The profile
+# Trains the profile for profile-guided optimization (PGO). `make build PGO=1` calls this. The profile
 # goes into target/profiling, together with `use.toml`, which has the Cargo options that apply it.
 #
 # An instrumented build runs the workloads of `corral bench` and counts which code is executed. A

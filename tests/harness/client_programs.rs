@@ -77,7 +77,7 @@ pub fn c_client_flags() -> Result<Vec<String>> {
     let script = tests_directory().join("external/downloads/c-client.sh");
     let output =
         Command::new(script).stderr(Stdio::inherit()).output().context("run downloads/c-client.sh")?;
-    ensure!(output.status.success(), "the C client needs `make test-packages`");
+    ensure!(output.status.success(), "the C client needs `make test-all`");
     let directory = String::from_utf8(output.stdout).context("read the directory of the C client")?;
 
     let paths = ["-I", "-L"].map(|flag| format!("{flag}{}", directory.trim_end()));

@@ -37,7 +37,7 @@ fn python_with(name: &str, requirements: &[&str]) -> PathBuf {
     }
 
     build_once(&venv, &requirements, &mut [&mut create, &mut install])
-        .unwrap_or_else(|error| panic!("{name} needs `make test-packages` and access to PyPI: {error:#}"));
+        .unwrap_or_else(|error| panic!("{name} needs `make test-all` and access to PyPI: {error:#}"));
     python
 }
 

@@ -192,7 +192,7 @@ impl Drop for Realm {
 #[track_caller]
 fn run(command: &mut Command) {
     let output = command.stdin(Stdio::null()).output();
-    let output = output.unwrap_or_else(|error| panic!("{command:?}: {error}; run `make test-packages`"));
+    let output = output.unwrap_or_else(|error| panic!("{command:?}: {error}; run `make test-all`"));
     assert!(output.status.success(), "{command:?}: {}", output_text(&output));
 }
 

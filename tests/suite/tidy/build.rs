@@ -27,9 +27,11 @@ fn dependencies(selection: &[&str]) -> BTreeSet<String> {
 #[test]
 fn no_selection_of_packages_compiles_a_dependency_again() {
     let all = dependencies(&["--workspace"]);
-    let packages = crates().map(|(name, _)| name).into_iter().chain(["checkers", "harness", "tests"]);
+    let directories = crates().map(|(_, directory)| directory).into_iter();
+    let directories = directories.chain(["tests/checkers", "tests/harness", "tests"]);
+    let manifests = Vec::from_iter(directories.map(|directory| format!("{directory}/Cargo.toml")));
     // `cargo run` has no dev-dependencies.
-    let selections = packages.map(|name| ["--package", name]).chain([["--edges", "no-dev"]]);
+    let selections = manifests.iter().map(|manifest| ["--manifest-path", manifest]).chain([["--edges", "no-dev"]]);
 
     let mut violations = Vec::new();
     for selection in selections {

@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
 # Runs go-zookeeper's own tests against ZooKeeper 3.9.5 and Corral, and prints a table of results.
-# It fails if a test passes only against ZooKeeper. `make go-zookeeper` calls this.
+# It fails if a test passes only against ZooKeeper. `make check-release` calls this.
 #
 #     run.sh CORRAL_BINARY
 set -euo pipefail
 corral=$(realpath "$1")
+"$(dirname "$0")/../../downloads/prepare.sh" clients
 jars=$("$(dirname "$0")/../../downloads/jars.sh")
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT

@@ -1,6 +1,6 @@
 //! Runs the main rows of the table of faults several times, and summarizes them.
 //!
-//! The trials are those of `make fault-table`, in `bench/fault_table`. They need root.
+//! The trials are those of the table of faults, in `bench/fault_table`. They need root.
 
 use std::process::Command;
 
