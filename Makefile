@@ -26,6 +26,8 @@ CARGO_TEST = RUST_TEST_THREADS=$${RUST_TEST_THREADS:-8} cargo test --locked --no
 HAS_NEXTEST = $(shell PATH="$(PATH)" command -v cargo-nextest)
 TESTS = $(if $(HAS_NEXTEST),$(NEXTEST) --no-tests warn,$(UNDER_TEST) $(CARGO_TEST))
 TIMERS = $(if $(CORRAL_FULL_SIZE),,CORRAL_SLOW_TIMERS=1)
+# Only tests of full size measure memory, so only they need jemalloc.
+FEATURES = $(if $(CORRAL_FULL_SIZE),,--no-default-features)
 # The test programs for the Rust client libraries are no part of the workspace.
 RUST_CLIENTS = --manifest-path tests/external/clients/faults/rust/Cargo.toml
 NEXTEST = $(UNDER_TEST) cargo nextest run --locked
@@ -46,7 +48,7 @@ help:
 
 server: ## build the development server, target/debug/corral
 	@$(NEED) build
-	@cargo build --locked --bin corral --bin corral-kerberos
+	@cargo build --locked $(FEATURES) --bin corral --bin corral-kerberos
 
 run: server ## start three members of the development build; Ctrl-C stops them
 	@echo 'This is the development build. For benchmarks, run `make build && target/release/corral ensemble`.'
@@ -54,7 +56,7 @@ run: server ## start three members of the development build; Ctrl-C stops them
 
 test: ## run the unit tests, the simulations and real members (ONLY=failover selects by name, SEED=1000 other seeds)
 	@$(NEED) build members
-	@$(TIMERS) $(TESTS) $(ONLY)
+	@$(TIMERS) $(TESTS) $(FEATURES) $(ONLY)
 
 test-all: test test-rest ## also run the tests that need Java, Docker or root
 

@@ -78,8 +78,8 @@ pub(crate) fn check_system(out_dir: &Path) -> Result<(), &'static str> {
     )
 }
 
-/// Puts the library into `out_dir`. With `CORRAL_CACHE`, it is compiled only once for all profiles
-/// and checkouts.
+/// Puts the library into `out_dir`. With `CORRAL_CACHE`, it is compiled only once for all
+/// checkouts.
 pub(crate) fn build(out_dir: &Path) -> Result<(), Box<dyn Error>> {
     let Some(cache) = env::var_os("CORRAL_CACHE") else { return compile(out_dir) };
     let cached = Path::new(&cache).join(format!("rocksdb-{:016x}.a", hash_of_inputs()?));
@@ -156,13 +156,19 @@ fn units() -> Result<Vec<String>, Box<dyn Error>> {
     Ok(lines.chunks(FILES_PER_UNIT).map(<[String]>::concat).collect())
 }
 
-/// The compiler, with the same options in every profile.
+/// The compiler and its options.
 fn compiler() -> cc::Build {
     let mut build = cc::Build::new();
 
     // Optimization level 1 is enough: RocksDB persists the state in the background, so no request
-    // waits for it.
-    build.cpp(true).std("c++20").opt_level(1).debug(false).force_frame_pointer(false);
+    // waits for it. The level for debugging takes a quarter less time to compile.
+    if env::var("PROFILE").is_ok_and(|profile| profile == "release") {
+        build.opt_level(1);
+    } else {
+        // xxHash demands inlining that this level cannot do.
+        build.opt_level_str("g").define("XXH_NO_INLINE_HINTS", "1");
+    }
+    build.cpp(true).std("c++20").debug(false).force_frame_pointer(false);
     build.inherit_rustflags(false).cargo_metadata(false).warnings(false);
     // RocksDB's own release builds have no run-time type information either.
     build.flags(["-w", "-fno-rtti", "-fvisibility=hidden", "-include", "cstdint"]);

@@ -475,7 +475,7 @@ impl SimCluster {
             };
 
             // Raft has stopped, which is a violation unless an injected fault explains it.
-            let is_new = running.consensus.read(machine::Machine::cluster).is_none();
+            let is_new = running.consensus.read(Machine::cluster).is_none();
             if !self.has_failed(member) && !build.explains(&fatal.to_string(), is_new) {
                 self.checker.report_violation(&format!("member {member} has stopped: {fatal}"));
             }

@@ -1,5 +1,6 @@
 //! Wraps the parts of the C library that have no safe interface.
 
+#[cfg(feature = "jemalloc")]
 mod allocator;
 pub mod process;
 pub mod resolver;
