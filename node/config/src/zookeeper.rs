@@ -6,10 +6,11 @@
 //! ZooKeeper itself reads, for comparing its behavior with a member's. [`ZooKeeperConfig::text`]
 //! and the other accessors accept each key as a line or a Java flag, with or without the prefix
 //! `zookeeper.`. They tell a member how to reach the server and read its files.
-use proto::MemberId;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+
+use proto::MemberId;
 
 use super::config::Config;
 use super::error::read_error;

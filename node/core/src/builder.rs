@@ -5,10 +5,19 @@
 use std::sync::Arc;
 
 use consensus::Consensus;
+use consensus::{Role, Status};
 use futures_util::future::BoxFuture;
 use node_config::Config;
+use node_security::audit::AuditLog;
+use node_security::auth::TicketChecker;
+use node_telemetry::metrics::Metrics;
+use node_telemetry::recorder::{Recorder, saved};
+use node_telemetry::stats::Stats;
+use node_telemetry::stats::leadership::LeadershipMetrics;
+use node_telemetry::stats::quota::QuotaLog;
 use runtime::log_limiter::LogLimiter;
 use runtime::watch_channel;
+use runtime::watch_channel::Receiver;
 use storage::offline::DataDirs;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -24,15 +33,6 @@ use crate::serving::{Serving, ServingMonitor};
 use crate::session::Registry;
 use crate::session::drain::Drain;
 use crate::watch::{IdleWatchers, UpdatePace, WatchManager, WatchMemory};
-use consensus::{Role, Status};
-use node_security::audit::AuditLog;
-use node_security::auth::TicketChecker;
-use node_telemetry::metrics::Metrics;
-use node_telemetry::recorder::{Recorder, saved};
-use node_telemetry::stats::Stats;
-use node_telemetry::stats::leadership::LeadershipMetrics;
-use node_telemetry::stats::quota::QuotaLog;
-use runtime::watch_channel::Receiver;
 
 /// The parts that exist before consensus has started.
 pub struct ServerBuilder {

@@ -9,7 +9,6 @@
 //! The command is one line of JSON on standard input, so none of its text passes through a shell. A
 //! snapshot may follow that line. The reply on standard output is one line of JSON, or a snapshot.
 //! The two sides may be different builds, so the serialized names must not change.
-use proto::MemberId;
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, Write};
 use std::path::Path;
@@ -18,6 +17,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use node_config::{Config, LocalHost, ZooKeeperConfig};
+use proto::MemberId;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Runtime;
 

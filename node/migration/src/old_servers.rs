@@ -1,7 +1,6 @@
 //! Queries the state of ZooKeeper's servers, the *old servers*, on their client ports.
 //!
 //! It uses `srvr`, the only four-letter word that all versions allow by default.
-use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::ErrorKind;
@@ -11,6 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use node_config::ZooKeeperConfig;
 use node_remote::send_word;
+use proto::MemberId;
 use proto::server_line::{ServerLine, is_wildcard, with_brackets};
 
 use super::record::OldServer;

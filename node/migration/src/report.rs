@@ -21,11 +21,11 @@
 //! 2. After [`Request::Release`], it refuses to cancel the rollback. Once a majority has promised
 //!    that, the coordinator installs an export on ZooKeeper's servers.
 //! 3. After [`Request::Discard`], it has no data, and is back at the start of a switch.
-use proto::{ClusterId, MemberId, Zxid};
 use std::collections::BTreeSet;
 use std::fmt;
 
 use node_config::{Config, version};
+use proto::{ClusterId, MemberId, Zxid};
 use serde::{Deserialize, Serialize};
 
 use super::record::{Export, MigrationRecord, Origin};

@@ -1,7 +1,6 @@
 //! Implements `corral member`, which lists and changes the members of a running ensemble.
 //!
 //! It acts as a ZooKeeper client: it reads `/zookeeper/config` and sends `reconfig` requests.
-use proto::{Code, MemberId, Op};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use node_remote::explain_error;
 use proto::jute::reply;
 use proto::server_line::ServerLine;
 use proto::server_list::ServerList;
+use proto::{Code, MemberId, Op};
 use serde_json::{Value, json};
 
 use super::async_runtime::small_runtime;

@@ -181,7 +181,7 @@ certificate for it.")]
     Recover(recover::RecoverOptions),
     /// Print the log or the state in a data directory
     Inspect(inspect::InspectOptions),
-    /// Measure the throughput and latency of Corral, ZooKeeper or ClickHouse Keeper
+    /// Measure the throughput and latency of Corral or another server
     Bench(bench::BenchArguments),
     /// Print a completion script for a shell
     Completions {

@@ -3,11 +3,11 @@
 //! A repair renames the member's directories (it *moves them aside*), so that the member receives
 //! the data from its peers at its next start. The *survivor* is the member whose data is kept when
 //! a majority is lost for good. [`offline`] does the work, and this file prints the results.
-use proto::{ClusterId, MemberId};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
+use proto::{ClusterId, MemberId};
 use storage::offline::{self, NewEnsemble, Recovered, Survivor};
 
 use super::container::advice;

@@ -31,7 +31,8 @@ fn no_selection_of_packages_compiles_a_dependency_again() {
     let directories = directories.chain(["tests/checkers", "tests/harness", "tests"]);
     let manifests = Vec::from_iter(directories.map(|directory| format!("{directory}/Cargo.toml")));
     // `cargo run` has no dev-dependencies.
-    let selections = manifests.iter().map(|manifest| ["--manifest-path", manifest]).chain([["--edges", "no-dev"]]);
+    let selections =
+        manifests.iter().map(|manifest| ["--manifest-path", manifest]).chain([["--edges", "no-dev"]]);
 
     let mut violations = Vec::new();
     for selection in selections {

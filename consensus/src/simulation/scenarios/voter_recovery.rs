@@ -19,7 +19,7 @@ use crate::simulation::run::runtime;
 
 scenarios![
     emptied_member_does_not_confirm_a_deposed_leader,
-    emptied_member_waits_for_votes_in_flight_before_it_acknowledges,
+    emptied_member_waits_for_all_voters_before_it_acknowledges,
     emptied_member_does_not_lead_before_it_has_caught_up,
     new_ensemble_starts_with_any_number_of_first_entries,
     new_ensemble_waits_for_all_voters,
@@ -88,8 +88,8 @@ fn emptied_member_does_not_confirm_a_deposed_leader() {
 
 /// The leader needs the acknowledgement of an emptied member while another voter is down. That
 /// member may have voted for the isolated one, which could win without the entries that are
-/// acknowledged from here on. So it must wait until such a vote has timed out.
-fn emptied_member_waits_for_votes_in_flight_before_it_acknowledges() {
+/// acknowledged from here on. And the voter that is down may still accept its old machine.
+fn emptied_member_waits_for_all_voters_before_it_acknowledges() {
     runtime().block_on(async {
         let cluster = steps::five_members(None);
         start(&cluster, 1..=5);
@@ -107,20 +107,17 @@ fn emptied_member_waits_for_votes_in_flight_before_it_acknowledges() {
         cluster.crash(emptied);
         assert!(cluster.lose_disk(emptied));
 
-        // Only the emptied member can reach the isolated one.
-        cluster.network.partition([
-            (leader, isolated),
-            (isolated, leader),
-            (near, isolated),
-            (isolated, near),
-        ]);
-
-        // A write needs the emptied member for its quorum.
-        let started_at = Instant::now();
+        // Only the emptied member can reach the other two, so a write needs it for its quorum.
+        let cuts = [leader, near].map(|one| [isolated, down].map(|other| [(one, other), (other, one)]));
+        cluster.network.partition(cuts.into_iter().flatten().flatten());
+        let zxid = || cluster.running(leader).unwrap().consensus.read(machine::Machine::last_zxid);
+        let before = zxid();
         start(&cluster, [emptied]);
+
+        let writing = tokio::time::timeout(3 * VOTE_TIMEOUT_MAX, write(&cluster, leader));
+        assert!(writing.await.is_err() && zxid() == before, "an entry was acknowledged");
+        start(&cluster, [down]);
         write(&cluster, leader).await;
-        let waited = started_at.elapsed();
-        assert!(waited >= VOTE_TIMEOUT_MAX, "an entry was acknowledged after only {waited:?}");
     });
 }
 

@@ -4,9 +4,9 @@
 //! difference as a *finding*. This file lists a finding once even if several members have it, and
 //! adds the problems that no member can see alone. A finding of the kind `Change` blocks the
 //! switch.
-use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 
+use proto::MemberId;
 use proto::server_line::is_wildcard;
 
 use super::overview::Overview;

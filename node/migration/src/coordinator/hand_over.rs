@@ -15,11 +15,11 @@
 //! The [agent](crate::agent) on each host does the work there. The old servers are normally on the
 //! members' hosts. If they are not, `old_via` is the operator's command that reaches them, such as
 //! `ssh {host} sudo corral migrate /etc/zookeeper/conf/zoo.cfg`.
-use proto::MemberId;
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, ensure};
 use futures_util::future::join_all;
+use proto::MemberId;
 use proto::Zxid;
 
 use super::stop::old_hosts;

@@ -20,7 +20,6 @@ mod remote;
 mod stop;
 mod verdict;
 
-use proto::MemberId;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -29,6 +28,7 @@ use anyhow::{Result, bail, ensure};
 use futures_util::future::join_all;
 use overview::Overview;
 use plan::Step;
+use proto::MemberId;
 pub use remote::{CommandTemplate, Host};
 use stop::{CommandOutcome, STOP_WAIT};
 use tokio::time::sleep;

@@ -9,10 +9,10 @@
 //! *rollback*, members *retire* (stop serving), write an *export* (their state as a ZooKeeper
 //! snapshot), and *release* it (promise not to serve again). [`report`](crate::report) has both
 //! sequences.
-use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::ClusterId;
+use proto::MemberId;
 use proto::server_line::is_wildcard;
 use zookeeper_data::convert::epoch_of;
 

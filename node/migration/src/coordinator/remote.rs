@@ -4,7 +4,6 @@
 //! runs the result as a child process without a shell. `--stop` and `--start` are run as they are.
 //! `--via` gets the further argument `--agent`, and so starts the [agent](crate::agent), which
 //! executes one command of the coordinator on that host.
-use proto::MemberId;
 use std::fmt;
 use std::process::Stdio;
 use std::str::FromStr;
@@ -12,6 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use node_config::Config;
+use proto::MemberId;
 use serde::de::DeserializeOwned;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;

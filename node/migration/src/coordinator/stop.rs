@@ -4,7 +4,6 @@
 //! leader stops only once a member has *drained* it, that is, has received its last commit. The
 //! members then take over. If the followers or the leader keep running, the switch is abandoned,
 //! and the servers are started again, provided that there is a `--start` command.
-use proto::MemberId;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -12,6 +11,7 @@ use anyhow::{Context as _, Result, bail};
 use futures_util::StreamExt as _;
 use futures_util::future::{join_all, maybe_done};
 use futures_util::stream::FuturesUnordered;
+use proto::MemberId;
 use tokio::time::{sleep, timeout};
 
 use super::plan::{self, Step};

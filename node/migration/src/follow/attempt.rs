@@ -4,10 +4,10 @@
 //! ZooKeeper stops. It collects events from two sources: the connection to ZooKeeper's leader, and
 //! the [`QuorumWatch`], which notices when servers exit. From them, the [`Proof`] decides whether
 //! the *mirror*, the member's copy of the tree, has ZooKeeper's last commit.
-use proto::MemberId;
 use std::time::Instant;
 
 use anyhow::{Result, bail, ensure};
+use proto::MemberId;
 use tokio::runtime::Runtime;
 use zookeeper_data::Mirror;
 

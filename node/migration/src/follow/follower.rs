@@ -11,7 +11,6 @@
 //! [supervisor](super::supervisor). To learn how current the mirror is, the supervisor sends
 //! *barriers*: once the leader has answered one, the mirror has everything that the leader had
 //! committed when the barrier was sent.
-use proto::{MemberId, Zxid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -21,6 +20,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use node_config::{Config, ConfigError, ServerLine};
 use parking_lot::Mutex;
+use proto::{MemberId, Zxid};
 use runtime::log_limiter::LogLimiter;
 use tokio::runtime::Handle;
 use zookeeper_data::learner::{self, LeaderMessage, Learner};

@@ -3,13 +3,13 @@
 //! This is part of the check before a switch. It asks each server for its version and settings,
 //! reads the Java flags of the server on this host, and passes them to the [review](crate::review).
 //! Each result is a [`Finding`] for the operator.
-use proto::MemberId;
 use std::collections::BTreeMap;
 use std::net::UdpSocket;
 
 use futures_util::future::join_all;
 use node_config::{Config, ZooKeeperConfig};
 use node_remote::send_word;
+use proto::MemberId;
 use tokio::net::lookup_host;
 
 use super::process_flags;

@@ -16,9 +16,10 @@
 //! commit. A new one would need a follower, and the probes of part 1 go on without a gap. One that
 //! was only waiting for the leader's disk would still arrive, because the leader's host keeps
 //! acknowledging our packets: otherwise the [connection](super::leader_link) fails.
-use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
+
+use proto::MemberId;
 
 /// Time for the leader to count the last acknowledgements of its followers. A later commit still
 /// arrives, unless the connection ends while the commit waits in the leader's queue.

@@ -12,7 +12,6 @@
 //!
 //! A process with a large heap takes seconds to exit. Meanwhile its clients fill its listen queue,
 //! so new connections time out. That alone is no event.
-use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::sync::mpsc::{self, Receiver, Sender};
@@ -20,6 +19,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 use futures_util::future::join_all;
+use proto::MemberId;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;

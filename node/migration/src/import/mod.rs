@@ -12,7 +12,6 @@
 //! which the member's data is written. `old` is ZooKeeper's configuration, and `new` the member's.
 pub(super) mod deferred;
 
-use proto::MemberId;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -21,6 +20,7 @@ use anyhow::{Context as _, Result, ensure};
 use indicatif::ProgressBar;
 use machine::Machine;
 use node_config::{Config, LocalHost, ZooKeeperConfig, container};
+use proto::MemberId;
 use storage::offline::{DataDirs, NewMember};
 use zookeeper_data::directory::{self, DIRECTORY, ServerData};
 

@@ -2,11 +2,11 @@
 //!
 //! A majority of running servers elects a random leader, which begins a new epoch. All servers
 //! share one state, which is only a number of writes. [`model`](super) explains the test.
-use proto::MemberId;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use fastrand::Rng;
+use proto::MemberId;
 
 use crate::follow::proof::BLIND_TIME_MAX;
 use crate::record::Export;

@@ -18,19 +18,18 @@ mod settings;
 mod start;
 mod tls;
 
-use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
+use finding::{Finding, FindingKind, advise_setting};
 use machine::{EntryFlags, FeatureLevel};
 use node_config::{Config, LenientSetting, RolloutStage, ZooKeeperConfig};
 use node_security::auth::TicketChecker;
-use zookeeper_data::convert::Requirements;
-use zookeeper_data::{Mirror, Verification};
-
-use finding::{Finding, FindingKind, advise_setting};
+use proto::MemberId;
 use settings::{Settings, is_on, number};
 pub(super) use start::review_start;
+use zookeeper_data::convert::Requirements;
+use zookeeper_data::{Mirror, Verification};
 
 /// The highest value of `jute.maxbuffer` that a member honors.
 const FRAME_BYTES_MAX: u128 = proto::limits::PEER_MESSAGE_BYTES_MAX as u128 / 2;

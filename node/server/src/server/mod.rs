@@ -22,7 +22,6 @@ mod peer_handshake;
 
 use std::sync::Arc;
 
-use crate::recording::{archiver, sampler};
 use anyhow::Context;
 use axum::Router;
 use consensus::{ClusterProbe, Consensus};
@@ -47,6 +46,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::admin::{AdminState, ClientQuestions, FourLetterWords, HttpServer, admin_routes, metrics_routes};
 use crate::maintenance::{self, CallHandler};
+use crate::recording::{archiver, sampler};
 
 /// A running member.
 pub struct Server {

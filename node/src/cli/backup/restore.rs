@@ -1,11 +1,11 @@
 //! Restores a member from a backup.
-use proto::MemberId;
 use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
+use proto::MemberId;
 use storage::offline::{self, Restored};
 
 use super::description::print_backup;

@@ -3,13 +3,13 @@
 //! A drain moves the clients and the leadership of a member to the other members. The member does
 //! that by itself: this command only starts the drain, and polls until it is complete. A client
 //! that finds no other member and comes back has *returned*.
-use proto::MemberId;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use node_server::maintenance::{DRAIN_RATE_DEFAULT, DRAIN_RATE_MAX, DrainProgress, DrainState};
+use proto::MemberId;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 

@@ -1,9 +1,9 @@
 //! Prints the leader, or moves the leadership to a member.
-use proto::MemberId;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
+use proto::MemberId;
 use serde_json::json;
 
 use super::admin::{Admin, AdminOptions};

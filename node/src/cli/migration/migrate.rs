@@ -4,7 +4,6 @@
 //! data. At the *switch*, ZooKeeper is stopped and the members take over. With `--via`, this
 //! process is the *coordinator*: it reaches each member through the operator's command, such as
 //! ssh, which starts `corral migrate --agent` there. [`node_migration`] describes the protocol.
-use proto::MemberId;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -14,6 +13,7 @@ use clap::{ArgGroup, Args};
 use node_config::Config;
 use node_migration::coordinator::{CommandTemplate, Coordinator, Host, SwitchOptions};
 use node_migration::{Request, agent, finish};
+use proto::MemberId;
 
 use super::{exit_code, print_line};
 use crate::cli::load_config::load_config;

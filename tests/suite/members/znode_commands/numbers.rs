@@ -6,7 +6,6 @@
 
 use harness::Op;
 use harness::watches::Watch;
-use proto::request::ZnodeCounters;
 
 use super::{AS_SUPER, create_application, expect, next_number, open_as_super, start, write_dump};
 use crate::READ_PERMISSION;

@@ -165,7 +165,7 @@ fn counters_are_restored_as_chosen_in_zookeeper() {
     check_choices_of_counters(&super::start_zookeeper());
 }
 
-fn check_choices_of_counters(ensemble: &Ensemble) {
+fn check_choices_of_counters(ensemble: &harness::Ensemble) {
     let mut client = open_as_super(ensemble, 1);
     client.succeed_all(["/a", "/a/ids", "/a/queue", "/a/times", "/a/times/1700000000"].map(create));
     for parent in ["/a/ids", "/a/queue", "/a/times"] {

@@ -3,6 +3,8 @@
 //! A change goes through a real session, so ACLs, quotas and the audit log apply to it. A form
 //! names the `czxid` of the znode that it showed, which the same transaction checks. The version
 //! alone would also match a znode that was deleted and created again.
+use std::sync::Arc;
+
 use axum::extract::Request;
 use axum::http::Method;
 use node_core::client::connect_in_memory;
@@ -12,7 +14,6 @@ use node_remote::{RemoteConnection, explain_error};
 use proto::jute::reply::read_multi_failure;
 use proto::request::{CreateMode, Lifetime};
 use proto::{Code, Op, SessionId};
-use std::sync::Arc;
 
 use super::Console;
 use crate::admin::credentials::Caller;
