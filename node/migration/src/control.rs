@@ -32,6 +32,8 @@ const RECORD: &str = "record";
 const REPORT: &str = "report";
 /// A pending [`Request`]. The process deletes the file once its report shows the result.
 const REQUEST: &str = "request";
+/// A marker that stored data may have after a takeover, instead of a record.
+const TAKEN_OVER: &str = "taken-over";
 
 /// How often to poll a file.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -61,7 +63,7 @@ impl Control {
     /// Whether the member has begun a migration. It had no data at that point, so any data that it
     /// has comes from ZooKeeper.
     pub(super) fn has_begun(&self) -> bool {
-        self.directory.join(RECORD).exists()
+        [RECORD, TAKEN_OVER].iter().any(|name| self.directory.join(name).exists())
     }
 
     /// Takes the lock, and deletes the report and the request of an earlier process.

@@ -228,7 +228,7 @@ async fn snapshot_records(store: &StateStore) -> Vec<Record> {
     while let Some(piece) = pieces.recv().await {
         for state::Record { key, value } in state::Piece::decode(piece.unwrap()).unwrap().records {
             assert!(keys::is_metadata(&key) || keys::decode(&key).is_some(), "{key:?}");
-            assert!(*key != keys::FORMAT_KEY || *value == 1_u64.to_be_bytes());
+            assert!(*key != keys::FORMAT_KEY || *value == keys::FORMAT.to_be_bytes());
             records.extend(decode_record(&key, value).unwrap());
         }
     }

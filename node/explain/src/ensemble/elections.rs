@@ -136,6 +136,9 @@ pub(super) fn describe_event(member: MemberId, kind: MemberEventKind) -> String 
             format!("took {} to apply committed entries", format::millis(millis))
         }
         MemberEventKind::Stalled { millis } => format!("was paused for at least {}", format::millis(millis)),
+        MemberEventKind::PeerSilent { member } => {
+            format!("got no answer from member {member} when its sessions expired")
+        }
         MemberEventKind::DiskLow => "ran low on disk space".to_owned(),
         MemberEventKind::RejectsWrites => "began to reject writes".to_owned(),
     }

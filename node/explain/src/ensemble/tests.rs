@@ -17,6 +17,7 @@ fn roster(write_ms: f32, sync_ms: f32, paused: &[usize]) -> Roster {
         leader: Some(ids[0]),
         is_recording: true,
         serves_writes: true,
+        is_fit: true,
         ..MemberState::default()
     });
 

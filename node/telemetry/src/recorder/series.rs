@@ -127,6 +127,12 @@ pub enum MemberEventKind {
         /// The duration in milliseconds.
         millis: i64,
     },
+    /// Another member did not answer just after the session of one of its clients had expired. Only
+    /// stored archives contain this.
+    PeerSilent {
+        /// The member that it concerns.
+        member: MemberId,
+    },
     /// The disk is low on space.
     DiskLow,
     /// The leader has begun to reject writes that add data.
