@@ -141,7 +141,7 @@ fn describe_member(member: &Value) -> String {
     };
 
     let release = match member["release"].as_str().unwrap_or_default() {
-        "" => "a version from before feature levels".to_owned(),
+        "" => "an unknown version".to_owned(),
         release => format!("version {release}"),
     };
     let silent = Duration::from_millis(silent_ms).as_secs();
@@ -164,7 +164,7 @@ mod tests {
         assert_eq!(member(1, "0.1.0", Some(0)), "version 0.1.0, supports levels up to 1");
         assert_eq!(
             member(0, "", Some(12_000)),
-            "a version from before feature levels, supports levels up to 0, silent for 12 s"
+            "an unknown version, supports levels up to 0, silent for 12 s"
         );
         assert_eq!(member(0, "", None), "has not connected to the leader, so its version is unknown");
     }

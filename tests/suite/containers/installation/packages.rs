@@ -19,9 +19,6 @@ use crate::prepared;
 const BOOT: &str = "cd /sys/fs/cgroup; [ ! -d systemd ] || cd systemd; mount -o remount,bind,rw $PWD; \
                     exec /lib/systemd/systemd --unit=basic.target";
 
-/// The version of the packages of all preview builds.
-const PREVIEW_PACKAGE: &str = "0.1.0-1";
-
 const IN_SYNC: [&str; 3] = ["corral", "health", "--in-sync"];
 
 /// Turns the sample configuration into that of an ensemble. The host `zoo2` gets the id 2.
@@ -224,7 +221,6 @@ fn check_package(install: &str, query: &str) {
     let installed = host.shell(query);
     let built = host.shell("corral version | cut -d' ' -f2");
     assert_eq!(installed, format!("1:{}-1", built.replacen('-', "~", 1)));
-    assert_ascending(&[PREVIEW_PACKAGE, &installed]);
 }
 
 #[test]

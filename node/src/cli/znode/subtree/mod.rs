@@ -57,7 +57,7 @@ use crate::cli::session::LoginOptions;
 /// What `load` and `copy` have in common.
 const WRITE_HELP: &str = "\
 Missing znodes are created with their data, ACLs and sequence counters. Corral also restores
-their versions from feature level 3 on.
+their versions.
 
 Nothing is deleted. If the command is interrupted, repeat it with the same login. Zxids,
 times, ephemeral znodes and quotas are not restored.

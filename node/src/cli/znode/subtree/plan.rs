@@ -295,7 +295,7 @@ impl Plan<'_> {
         ensure!(
             self.options.counters.is_some() || self.placeholders() <= PLACEHOLDERS_DEFAULT_MAX,
             refusal(format!(
-                "this server cannot set sequence counters, as Corral can from feature level 3 on. Advancing \
+                "this server cannot set sequence counters, unlike Corral. Advancing \
                  them takes {} creations and deletions, which watchers and the audit log see: confirm with \
                  --counters all, or let numbers repeat with --counters numbered or none",
                 self.placeholders()
@@ -314,8 +314,7 @@ pub(super) struct WriteOptions {
     /// What to do with znodes that exist with other data or another ACL
     #[arg(long, value_name = "CHOICE", default_value = "refuse")]
     pub(super) existing: Existing,
-    /// Whose sequence counters to restore [default: all; at ZooKeeper or below feature level 3,
-    /// unless that takes long]
+    /// Whose sequence counters to restore [default: all; at ZooKeeper, unless that takes long]
     #[arg(long, value_name = "PARENTS")]
     pub(super) counters: Option<Counters>,
     #[command(flatten)]

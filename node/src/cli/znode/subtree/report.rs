@@ -98,7 +98,7 @@ impl<'a> Report<'a> {
             && let Some(count) = self.counts.get(&Finding::VersionBehind)
         {
             print_note(format_args!(
-                "this server cannot set versions, as Corral can from feature level 3 on; znodes that get a \
+                "this server cannot set versions, unlike Corral; znodes that get a \
                  lower one: {count}"
             ));
         }
