@@ -26,8 +26,8 @@ CARGO_TEST = RUST_TEST_THREADS=$${RUST_TEST_THREADS:-8} cargo test --locked --no
 HAS_NEXTEST = $(shell PATH="$(PATH)" command -v cargo-nextest)
 TESTS = $(if $(HAS_NEXTEST),$(NEXTEST) --no-tests warn,$(UNDER_TEST) $(CARGO_TEST))
 TIMERS = $(if $(CORRAL_FULL_SIZE),,CORRAL_SLOW_TIMERS=1)
-# Only tests of full size measure memory, so only they need jemalloc.
-FEATURES = $(if $(CORRAL_FULL_SIZE),,--no-default-features)
+# The quick build leaves out what only long tests need: optimized replication, and jemalloc.
+QUICK = $(if $(CORRAL_FULL_SIZE),,--config .cargo/quick.toml --no-default-features)
 # The test programs for the Rust client libraries are no part of the workspace.
 RUST_CLIENTS = --manifest-path tests/external/clients/faults/rust/Cargo.toml
 NEXTEST = $(UNDER_TEST) cargo nextest run --locked
@@ -48,17 +48,17 @@ help:
 
 server: ## build the development server, target/debug/corral
 	@$(NEED) build
-	@cargo build --locked $(FEATURES) --bin corral --bin corral-kerberos
+	@cargo build --locked $(QUICK) --bin corral --bin corral-kerberos
 
 run: server ## start three members of the development build; Ctrl-C stops them
 	@echo 'This is the development build. For benchmarks, run `make build && target/release/corral ensemble`.'
 	@exec $(TARGET)/debug/corral ensemble
 
-test: ## run the unit tests, the simulations and real members (ONLY=failover selects by name, SEED=1000 other seeds)
+test: ## run the unit tests and real members (ONLY=failover selects by name)
 	@$(NEED) build members
-	@$(TIMERS) $(TESTS) $(FEATURES) $(ONLY)
+	@$(TIMERS) $(TESTS) $(QUICK) $(ONLY)
 
-test-all: test test-rest ## also run the tests that need Java, Docker or root
+test-all: test test-rest ## also run the simulations, and the tests that need Java, Docker or root
 
 # The workspace always has the feature `simulation`, so the server is also checked as it is released.
 lint: ## check formatting, lints, documentation and dependencies
@@ -92,7 +92,7 @@ down: ## stop the containers and keep their volumes
 # Without this, a background load also pauses between its writes, and faults meet few of them.
 test-integration test-rest check-packages check-switches: export CORRAL_FULL_SIZE = 1
 
-test-integration: server ## run the part of test-rest that CI runs: real clients, an upgrade, a package, compose
+test-integration: server ## run the part of test-rest that CI runs: simulations, real clients, an upgrade, a package, compose
 	@$(PREPARE) integration
 	@deploy/build/previous_release.sh >/dev/null
 	@deploy/build/static.sh --debug
@@ -109,7 +109,7 @@ test-rest: server ## run only what test-all adds to test (ONLY=kerberos)
 	@$(if $(ONLY),,$(TESTS) --test members --run-ignored only --test-threads 3)
 	@$(if $(ONLY),,cargo test --locked --doc --quiet)
 
-REST = $(addprefix --test ,checkers containers full_disk third_party upgrade)
+REST = $(addprefix --test ,checkers containers full_disk scenarios simulated third_party upgrade)
 
 test-full-size: ## run `make test` with the sizes of production, and with more seeds
 	@CORRAL_FULL_SIZE=1 NEXTEST_TEST_THREADS=3 $(MAKE) test
@@ -118,7 +118,8 @@ test-full-size: ## run `make test` with the sizes of production, and with more s
 bless: ## rewrite generated code, golden traces, revealing seeds, and the generated parts of the manual
 	@$(NEED) build nextest
 	@UPDATE_GOLDENFILES=1 $(NEXTEST) -E \
-		'binary(generated) | binary(suite) & test(trace::) | binary(watches) | test(documentation_lists_every) | test(those_of_the_model) | test(seeds::injected_bugs)'
+		'binary(generated) | binary(suite) & test(trace::) | binary(watches) | test(documentation_lists_every) | test(those_of_the_model)'
+	@UPDATE_GOLDENFILES=1 $(NEXTEST) --test scenarios seeds::injected_bugs
 	@UPDATE_GOLDENFILES=1 $(NEXTEST) --workspace --bin comparison manual::
 
 workspace-hack: ## unify the features of the dependencies again, after a change of a Cargo.toml
@@ -148,7 +149,7 @@ simulate-sessions: ## simulate ensembles with client sessions and watches (optio
 	@$(SIMULATE) -p tests --test simulated -- --nocapture $(or $(SIMULATION),no_fault_loses_watch_events)
 
 check-starts: server ## search all states of three starting members, and replay 200 paths on real ones: 20 minutes
-	@cargo test --locked --lib -- --ignored --nocapture serve_one_tree
+	@cargo test --locked --package consensus --lib -- --ignored --nocapture serve_one_tree
 	@CORRAL_PATHS=$(or $(PATHS),0..200) cargo test --locked --test members -- --nocapture starts::replay
 
 faults: build ## check all replies while members fail or are overloaded: 15 minutes (ARGS="--minutes 240 --kinds kill,halves")

@@ -152,6 +152,7 @@ fn memory_of_deleted_znodes_returns_to_the_system() {
 
 /// Guards against a linker that silently drops the allocator's options.
 #[test]
+#[ignore = "needs jemalloc: run `make test-all`"]
 fn allocator_has_its_options() {
     let output = corral_command(&["--version"]).env("MALLOC_CONF", "confirm_conf:true").output().unwrap();
     assert!(output_text(&output).contains("Set conf value: narenas:1"), "{}", output_text(&output));
