@@ -178,19 +178,10 @@ impl Mirror {
         self.znodes.iter().map(|(path, znode)| ZNODE_BYTES + (path.len() + data_bytes(znode)) as u64).sum()
     }
 
-    /// Chooses the first epoch of the new ensemble, at least [`EPOCH_GAP`] after the `known` one.
-    ///
-    /// Below feature level 3, a new session's id is made from its zxid, with 24 bits of the epoch.
-    /// To avoid collisions, this skips the epochs that equal the same bits of an imported session
-    /// id.
+    /// The first epoch of the new ensemble, [`EPOCH_GAP`] after the `known` one.
     fn first_epoch(&self, known: u64) -> Result<u64> {
-        const EPOCH_BITS: u64 = (1 << 24) - 1;
-        let taken: BTreeSet<u64> =
-            self.sessions.keys().map(|id| id.to_wire().cast_unsigned() >> 32 & EPOCH_BITS).collect();
-        let is_free =
-            |first: &u64| (*first..first + EPOCH_GAP).all(|epoch| !taken.contains(&(epoch & EPOCH_BITS)));
-        let mut candidates = known.max(self.last_zxid().epoch()) + EPOCH_GAP..i32::MAX as u64;
-        candidates.find(is_free).context("no zxids are left after those of ZooKeeper")
+        let first = known.max(self.last_zxid().epoch()) + EPOCH_GAP;
+        (first < i32::MAX as u64).then_some(first).context("no zxids are left after those of ZooKeeper")
     }
 
     /// Recomputes the usage in the quota statistics, because ZooKeeper's servers update it without
@@ -338,11 +329,9 @@ mod tests {
     }
 
     #[test]
-    fn new_session_ids_cannot_meet_imported_ones() {
-        let mut mirror = Mirror::initial();
+    fn first_epoch_leaves_a_gap_and_keeps_zxids_positive() {
+        let mirror = Mirror::initial();
         assert_eq!(mirror.first_epoch(3).unwrap(), 19);
-        mirror.open_session(SessionId::opened(MemberId::new(2), Zxid::new(20 << 32)), 1);
-        assert_eq!(mirror.first_epoch(3).unwrap(), 21);
         assert!(mirror.first_epoch(0x7fff_fff0).is_err());
     }
 
