@@ -69,7 +69,7 @@ lint: ## check formatting, lints, documentation and dependencies
 	@deploy/build/lint_workflows.sh
 	@RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --no-deps --quiet
 	@cargo deny --workspace --log-level error check bans licenses sources
-	@cargo clippy --locked --workspace --lib --bins --tests --benches -- -D warnings
+	@cargo clippy --locked --workspace --lib --bins --tests -- -D warnings
 	@cargo clippy --locked --workspace --test '*' -- -D warnings
 	@cargo check --locked --package corral
 	@cargo clippy --locked $(RUST_CLIENTS) --target-dir $(TARGET)/rust-clients -- -D warnings
@@ -189,9 +189,6 @@ fuzz: ## fuzz all decoders of external input: 10 minutes each (FUZZ=60 DECODERS=
 	done
 
 ##@ Measurements
-
-bench: ## benchmark single functions (ARGS="restore --sample-count 50")
-	@cargo bench --locked -p proto -p machine -p consensus_storage -p node_core --bench '*' -- $(ARGS)
 
 benchmarks: build ## measure the figures of the manual, and write its tables and its chart: an hour, as root
 	@$(PREPARE) zookeeper

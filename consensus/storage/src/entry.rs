@@ -388,13 +388,6 @@ pub fn count_transactions(entry: &Bytes) -> Result<usize, Fault> {
     decode(entry).map(|commands| commands.len())
 }
 
-/// Encodes `proposals` as one log entry. For benchmarks.
-#[doc(hidden)]
-pub fn encode_transactions(proposals: Vec<Proposal>) -> Bytes {
-    let transactions = proposals.into_iter().map(encode).collect();
-    encode_batch(0, EntryFlags::default(), transactions)
-}
-
 #[cfg(test)]
 mod tests {
     use proto::Version;

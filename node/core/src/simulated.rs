@@ -1,22 +1,18 @@
-//! Runs a member without sockets, for simulations and benchmarks.
-use std::collections::VecDeque;
+//! Runs a member without sockets, for simulations.
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::{ApplyListener, Consensus};
 use futures_util::future::BoxFuture;
-use machine::{Applied, WatchKind};
 use node_config::Config;
-use proto::{Code, SessionId};
 
 use crate::builder::ServerBuilder;
 use crate::client::{ClientStream, serve_stream};
 use crate::context::ServerContext;
-use crate::events::EventReader;
 use crate::overload::budget::ClientBudget;
-use crate::session::mailbox::{CloseReason, Delivery, Mailbox};
-use crate::watch::{WatchManager, WatchMemory, Watcher};
+use crate::session::mailbox::CloseReason;
+use crate::watch::WatchMemory;
 
 /// A member before its consensus has started.
 pub struct SimulatedServerBuilder(ServerBuilder);
@@ -81,52 +77,4 @@ impl SimulatedServer {
 
     /// How long a member that shuts down waits for its connections.
     pub const SHUTDOWN_WAIT: Duration = proto::limits::SHUTDOWN_TIMEOUT;
-}
-
-/// The persistent watches of a member, without their connections.
-#[derive(Default)]
-pub struct SimulatedWatchers {
-    watches: Arc<WatchManager>,
-    budget: ClientBudget,
-    readers: Vec<(Watcher, EventReader)>,
-}
-
-impl SimulatedWatchers {
-    /// Adds a client with one persistent or recursive watch.
-    pub fn add(&mut self, path: &str, kind: WatchKind) {
-        let mailbox = Arc::new(Mailbox::new(&self.budget, Code::SystemError));
-        let watcher = self.watches.add_watcher(SessionId::NONE, mailbox.clone(), "::1".into(), Arc::from([]));
-        watcher.register(&mut vec![(path.into(), kind)]);
-
-        let mut reader = EventReader::new(self.watches.queues.clone(), Arc::from([]), mailbox.waker());
-        let mut taken = VecDeque::new();
-        mailbox.take(&mut taken);
-        if let Some(Delivery::ReaderUpdates(_, updates)) = taken.pop_front() {
-            updates.into_iter().for_each(|update| reader.update(update));
-        }
-        self.readers.push((watcher, reader));
-    }
-
-    /// Fires the watches of a transaction.
-    pub fn trigger(&self, applied: &Applied) {
-        self.watches.trigger(applied.zxid, &applied.changes);
-    }
-
-    /// Lets all clients read their events, and returns the number of these.
-    pub fn read_events(&mut self) -> usize {
-        let mut count = 0;
-        for (_, reader) in &mut self.readers {
-            while let Some(end) = reader.end_of_queues()
-                && let Ok(Some(batch)) = reader.next_before(end)
-            {
-                batch.send_while(|event, _| {
-                    count += 1;
-                    reader.advance_to(event.id.successor());
-                    true
-                });
-            }
-        }
-        self.watches.queues.wake_all_readers();
-        count
-    }
 }

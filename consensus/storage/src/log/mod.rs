@@ -33,7 +33,6 @@
 //! [`offline`] reads or creates the log of a stopped member. The simulation runs the same store and
 //! collects the same batches, and `simulated` takes the place of the journal ([`disk`]).
 
-mod bench_log;
 mod disk;
 mod entry_cache;
 mod journal;
@@ -50,7 +49,6 @@ mod store;
 mod write_batch;
 mod writer;
 
-pub use bench_log::BenchLog;
 pub use offline::create;
 pub(crate) use offline::{InitialLog, LogSummary, OfflineLog};
 pub use open::Log;
