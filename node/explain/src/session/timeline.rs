@@ -139,9 +139,8 @@ impl Timeline {
             events: Vec::new(),
             events_since: now
                 .and_then(|now| complete_since(session_reports.values(), now, |report| report.events_since)),
-            knows_returns: now.is_some_and(|now| {
-                session_reports.values().any(|report| report.knows_returns && report.applied >= now)
-            }),
+            knows_returns: now.is_some()
+                && session_reports.values().any(|report| report.knows_returns && report.applied >= now),
             watch_requests: Vec::new(),
             watches_since: now
                 .and_then(|now| complete_since(session_reports.values(), now, |report| report.watches_since)),
@@ -269,7 +268,7 @@ fn complete_since<'a>(
     since: fn(&SessionReport) -> Option<Moment>,
 ) -> Option<Moment> {
     let mut ranges: Vec<_> =
-        session_reports.filter_map(|report| Some((report.applied, since(report)?))).collect();
+        session_reports.filter_map(|report| Some((report.applied?, since(report)?))).collect();
     ranges.sort_unstable();
 
     // Begin with the range that ends last, and extend it backwards.

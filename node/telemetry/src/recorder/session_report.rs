@@ -29,8 +29,8 @@ pub struct SessionReport {
     pub boot: u64,
     /// The earlier runs whose connections and notices of this session are part of the report.
     pub earlier_boots: Vec<u64>,
-    /// The last command that the member had applied.
-    pub applied: Moment,
+    /// The last command that the member had applied. An archived report may lack it.
+    pub applied: Option<Moment>,
     /// Whether the recorder is off, so that not even the open connections are known.
     pub is_off: bool,
 
