@@ -173,6 +173,8 @@ fn member_serves_nobody_below_level_3_and_leaves_such_a_level_when_it_leads() {
         output_text(&health).contains("corral level raise").then_some(())
     });
     assert!(!harness::accepts_sessions(address));
+    ensemble.wait_for_line(upgraded, &["not serving clients", "corral level raise"]);
+    assert!(run_on(&ensemble, upgraded, &["status"]).1.contains("feature level is below 3"));
     raise_level(&ensemble, leader);
     ensemble.wait_for_metric(leader, "corral_feature_level", 2);
 
@@ -181,7 +183,7 @@ fn member_serves_nobody_below_level_3_and_leaves_such_a_level_when_it_leads() {
     ensemble.start_all();
     for id in ensemble.ids() {
         assert_eq!(ensemble.open(id).call(&Op::get_data("/kept", false)).err, 0);
-        assert_eq!(ensemble.metric(id, "corral_feature_level"), 3);
+        ensemble.wait_for_metric(id, "corral_feature_level", 3);
     }
 }
 

@@ -21,6 +21,8 @@ use tracing::info;
 use runtime::FeatureLevelConfig;
 use storage::replica::ApplyHook;
 
+use super::processes::CALL_INTERVAL_MAX;
+
 /// The previous release: its commit, and the commit time by which versions are ordered.
 const PREVIOUS_RELEASE: &str = "0fde538a";
 const PREVIOUS_RELEASE_TIME: u64 = 20270105095124;
@@ -107,10 +109,7 @@ impl FeatureLevels {
         let applied = self.applied();
         let newest = self.newest().number();
         let result = if levels.predates_previous_release() {
-            Err(format!(
-                "member {peer} runs a version older than {PREVIOUS_RELEASE}: upgrade all members to \
-                 {PREVIOUS_RELEASE} first, or stop all of them and upgrade them together"
-            ))
+            Err(old_peer_refusal(peer))
         } else if levels.supported < applied {
             Err(format!(
                 "this ensemble requires feature level {applied}, but member {peer} supports level {}: \
@@ -131,6 +130,15 @@ impl FeatureLevels {
         result
     }
 
+    /// Why a peer that is older than the previous release is refused, if one has called recently.
+    pub(crate) fn old_peer(&self) -> Option<String> {
+        let peers = self.0.peers.lock();
+        let mut recent = peers.iter().filter(|(_, report)| report.at.elapsed() < CALL_INTERVAL_MAX);
+        recent
+            .find(|(_, report)| report.levels.predates_previous_release())
+            .map(|(peer, _)| old_peer_refusal(*peer))
+    }
+
     /// The newest level that this member and all peers that have contacted it support and allow.
     pub(crate) fn allowed_by_callers(&self) -> u32 {
         let allowed = |levels: &ReportedLevels| levels.supported.min(levels.allowed);
@@ -141,6 +149,13 @@ impl FeatureLevels {
     pub(crate) fn last_report(&self, peer: MemberId) -> Option<PeerReport> {
         self.0.peers.lock().get(&peer).cloned()
     }
+}
+
+fn old_peer_refusal(peer: MemberId) -> String {
+    format!(
+        "member {peer} runs a version older than {PREVIOUS_RELEASE}: upgrade all members to \
+         {PREVIOUS_RELEASE} first, or stop all of them and upgrade them together"
+    )
 }
 
 impl ApplyHook for FeatureLevels {
@@ -200,6 +215,7 @@ mod tests {
             let report =
                 ReportedLevels { supported, release: release.to_owned(), ..ReportedLevels::default() };
             let refusal = levels.record(MemberId::new(2), report).err();
+            assert_eq!(levels.old_peer(), refusal);
             let names_the_way = refusal.map(|text| text.contains("upgrade all members to 0fde538a first"));
             assert_eq!(names_the_way, is_refused.then_some(true), "{release}");
         }

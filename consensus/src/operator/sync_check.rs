@@ -74,6 +74,9 @@ pub enum NotInSync {
          pass between the members"
     )]
     StuckProposal,
+    /// This member refuses a peer for its age. The text names the way to upgrade.
+    #[error("{0}")]
+    OldPeer(String),
     /// The ensemble has a feature level at which this member serves no clients.
     #[error("{OLD_LEVEL}")]
     OldLevel,
@@ -138,7 +141,10 @@ impl SyncCheck {
             return Err(NotInSync::Overdue(work, age));
         }
 
-        // Differences come first, because they explain a missing leader.
+        // These two come first, because they explain a missing leader.
+        if let Some(refusal) = self.peers.feature_levels().old_peer().filter(|_| status.leader.is_none()) {
+            return Err(NotInSync::OldPeer(refusal));
+        }
         self.check_differences(&status, scope)?;
         if scope == SyncScope::Differences {
             return Ok(());

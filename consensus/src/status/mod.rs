@@ -25,7 +25,8 @@ use crate::recovery::NotReadyReason;
 pub(crate) use reporter::StatusReporter;
 
 /// A leader of this release raises such a level at once, so only the previous release keeps it.
-pub(crate) const OLD_LEVEL: &str = "the feature level is below 3: run `corral level raise` until it shows 3";
+pub(crate) const OLD_LEVEL: &str =
+    "the feature level is below 3: run `corral level raise` on the leader until it shows 3";
 
 /// This member's role in the ensemble.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -19,18 +19,19 @@ use openraft::{RaftMetrics, ServerState};
 use proto::MemberId;
 #[cfg(any(test, feature = "simulation"))]
 use runtime::injected_bugs::{Bug, is_injected};
+use runtime::log_limiter::LogLimiter;
 use runtime::watch_channel;
 use storage::lineage::Differences;
 use storage::log::LogStore;
 use storage::offline::Restart;
 use storage::raft::types::{LogId, StoredMembership, TypeConfig};
 use tokio::time::Instant;
-use tracing::error;
+use tracing::{error, warn};
 
 use super::commit_lag::CommitLag;
 use super::follower_progress::FollowerProgress;
 use super::leader_log::{KnownLeader, LeaderLog, NoLeader};
-use super::{Role, Status};
+use super::{OLD_LEVEL, Role, Status};
 use crate::apply::{ApplyFailure, Raft};
 use crate::election::Election;
 use crate::election::leadership::RoleChanges;
@@ -81,6 +82,7 @@ struct Observations {
     followers: BTreeMap<MemberId, FollowerProgress>,
     reported_at: Instant,
     leader_log: LeaderLog,
+    log_limiter: LogLimiter<()>,
     /// The last published membership.
     membership: Option<Arc<StoredMembership>>,
 }
@@ -97,6 +99,7 @@ impl StatusReporter {
             followers: BTreeMap::new(),
             reported_at: Instant::now(),
             leader_log: LeaderLog::new(self.election.leader_contact().clone()),
+            log_limiter: LogLimiter::default(),
             membership: None,
         };
 
@@ -185,6 +188,11 @@ impl StatusReporter {
 
         let mut status = self.own_status(view.ok(), observations.own_lag.pace(), metrics);
         status.has_stuck_proposal = self.has_stuck_proposal(observations, was_paused);
+        // A new ensemble has such a level only for a moment.
+        let lasts = observations.in_sync_since.elapsed() > self.silence_max(metrics);
+        if status.has_old_level && lasts && observations.log_limiter.allows(&()) {
+            warn!(cause = OLD_LEVEL, "not serving clients");
+        }
         self.count_followers(&mut status, &mut observations.followers, metrics);
         self.publish(status, observations, &metrics.membership_config);
     }

@@ -32,9 +32,8 @@ members have supported the next level for 24 hours, unless corral.featureLevelMa
 Before that you can return to the previous version; afterwards you cannot, because older
 versions do not open the data.
 
-`raise` needs all permissions on `/`, or with corral.adminLoginRequired the login of an
-administrator. Without credentials, the member checks the permissions of the caller's IP
-address.")]
+`raise` needs an administrator: run it on a member's host as root or as the member's user, or
+log in as a corral.adminUser.")]
 pub(super) struct LevelOptions {
     #[command(subcommand)]
     command: Option<LevelCommand>,

@@ -29,6 +29,13 @@ fn all_tests() -> Vec<Test> {
         let scenarios: Vec<_> = lists.flat_map(|list| list.split(',')).map(str::trim).collect();
         let has_own_runner = text.contains("libtest_mimic::run(");
 
+        // Such a runner may list a test as `trial("name", function, is_ignored)`.
+        let trials = text.lines().filter_map(|line| line.trim().strip_prefix("trial(\"")?.split_once('"'));
+        for (name, rest) in trials.filter(|_| has_own_runner) {
+            let is_ignored = rest.ends_with(", true),");
+            tests.push(Test { name: name.to_owned(), suite: suite.clone(), is_ignored });
+        }
+
         for (start, _) in text.match_indices("fn ") {
             let name = text[start + 3..].split('(').next().unwrap();
             let attributes = text[..start].rsplit("\n\n").next().unwrap();

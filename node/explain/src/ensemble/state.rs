@@ -47,6 +47,8 @@ pub(crate) struct MemberState {
     pub(super) serves_writes: bool,
     /// Whether the member has lacked a committed entry for longer than `syncLimit`.
     pub(super) is_lagging: bool,
+    /// Whether only the feature level keeps the member from serving.
+    pub(super) has_old_level: bool,
     /// Blocked operations, each with its age in milliseconds.
     pub(super) overdue: Vec<(WorkKind, i64)>,
     /// Whether the member can count towards a quorum.
@@ -186,6 +188,7 @@ impl MemberState {
             answer_ages,
             serves_writes: *context.serving.borrow() == Serving::ReadWrite && status.recovered,
             is_lagging: status.lagging,
+            has_old_level: status.has_old_level,
             overdue: stuck_work::overdue(context)
                 .iter()
                 .map(|(kind, age)| (*kind, age.as_millis() as i64))
