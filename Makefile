@@ -92,12 +92,13 @@ down: ## stop the containers and keep their volumes
 # Without this, a background load also pauses between its writes, and faults meet few of them.
 test-integration test-rest check-packages check-switches: export CORRAL_FULL_SIZE = 1
 
-test-integration: server ## run the part of test-rest that CI runs: simulations, real clients, an upgrade, a package, compose
+test-integration: server ## run the part of test-rest that CI runs: simulations, load tests, real clients, an upgrade, a package, compose
 	@$(PREPARE) integration
 	@deploy/build/previous_release.sh >/dev/null
 	@deploy/build/static.sh --debug
 	@source <(tests/external/downloads/containers.sh $(TARGET)/static/corral --basic) && \
 		$(TESTS) --profile integration $(REST) $(ONLY)
+	@CORRAL_SLOW_TIMERS=1 env -u CORRAL_FULL_SIZE $(NEXTEST) --no-tests warn --profile load --test members --run-ignored only $(ONLY)
 
 test-rest: server ## run only what test-all adds to test (ONLY=kerberos)
 	@$(PREPARE) all

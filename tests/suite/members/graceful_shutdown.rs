@@ -16,6 +16,7 @@ const WRITES_PER_PHASE: u64 = 10;
 const TIMEOUT_MS: i32 = 20_000;
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn rolling_restart_loses_no_write_session_or_event() {
     // ZooKeeper loses events.
     let mut ensemble = Ensemble::start(&EnsembleOptions::corral(3));

@@ -125,6 +125,7 @@ fn short_absence_is_caught_up_from_the_log_without_disturbance() {
 }
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn long_absence_is_caught_up_by_snapshot_without_disturbance() {
     // These settings compact the log so early that even a short downtime requires a snapshot.
     let options = EnsembleOptions::corral(3)

@@ -180,6 +180,7 @@ fn check_requests_that_add_no_data(client: &mut Connection, writer: &mut Writer)
 }
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn member_at_memory_limit_rejects_only_growing_writes_also_after_failover() {
     // ZooKeeper runs out of memory.
     let options = EnsembleOptions::corral(3)

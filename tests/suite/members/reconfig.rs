@@ -294,6 +294,7 @@ fn run_member_command(ensemble: &Ensemble, through: usize, arguments: &[&str]) -
 }
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn replacing_each_member_in_turn_loses_no_acknowledged_write() {
     if ServerKind::under_test().is_apache() {
         return; // Only Corral has this command.
@@ -316,6 +317,7 @@ fn replacing_each_member_in_turn_loses_no_acknowledged_write() {
 }
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn observer_is_added_and_promoted_and_two_other_members_are_removed() {
     if ServerKind::under_test().is_apache() {
         return;

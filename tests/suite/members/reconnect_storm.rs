@@ -119,6 +119,7 @@ fn check_reconnect(fault: impl Fn(&mut Ensemble, usize)) {
 }
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn mass_expiry_deletes_all_ephemerals_and_notifies_all_watchers() {
     const SHORT_MS: i32 = 6_000;
     let (mut ensemble, mut client) = prepare();

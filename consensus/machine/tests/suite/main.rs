@@ -2,7 +2,6 @@
 
 mod bulk;
 mod catch_up;
-#[path = "../../benches/client/mod.rs"]
 mod client;
 mod determinism;
 mod keeper_limits;

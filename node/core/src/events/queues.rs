@@ -173,11 +173,6 @@ impl EventQueues {
         self.state.lock().sizes.bytes()
     }
 
-    /// Wakes the readers that have new events, without a task that paces it.
-    pub(crate) fn wake_all_readers(&self) {
-        self.dispatcher.wake(usize::MAX);
-    }
-
     /// Wakes the readers that have new events. Runs forever.
     pub(crate) async fn wake_readers(&self) {
         self.dispatcher.run().await;

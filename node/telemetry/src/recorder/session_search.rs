@@ -107,7 +107,7 @@ impl Recorder {
     ) -> Reports {
         let empty = SessionReport {
             boot,
-            applied,
+            applied: Some(applied),
             is_off: !self.is_on,
             silent_members: self.silent_members(),
             ..SessionReport::default()

@@ -60,6 +60,7 @@ fn check_rollout(options: EnsembleOptions, steps: &[(&str, bool)]) {
 }
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn change_to_tls_and_back_loses_no_write_and_no_session() {
     let certificates = Certificates::new();
     let steps = [
@@ -74,6 +75,7 @@ fn change_to_tls_and_back_loses_no_write_and_no_session() {
 }
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn secret_is_introduced_changed_and_replaced_by_tls_under_load() {
     let directory = Certificates::new();
     let steps: [(&str, bool); 6] = [

@@ -75,6 +75,7 @@ fn churn_long_paths(ensemble: &Ensemble, parent: &str, numbers: Range<usize>) {
 }
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn watcher_gets_its_old_deletions_from_a_snapshot_or_expires_if_they_are_forgotten() {
     let options = EnsembleOptions::corral(3);
     let options = options.with_slow_elections().with_admin().with_config_line("corral.logMaxMiB=16");
@@ -114,6 +115,7 @@ fn watcher_gets_its_old_deletions_from_a_snapshot_or_expires_if_they_are_forgott
 }
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn walk_of_a_large_subtree_finds_its_last_znode() {
     let ensemble = start(LINES);
     create(&ensemble, &["/app", "/jobs"]);

@@ -59,6 +59,7 @@ fn watchers_of_a_follower_get_all_events_of_a_burst_and_of_the_end_of_a_large_se
 }
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn pings_are_answered_while_a_read_waits_for_the_end_of_a_large_session() {
     let ensemble = start(&format!("maxSessionTimeout={TIMEOUT_MS}"));
     let [mut owner, mut reader, mut pinger] =
@@ -91,6 +92,7 @@ fn pings_are_answered_while_a_read_waits_for_the_end_of_a_large_session() {
 }
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn paused_watcher_receives_more_events_than_the_history_holds() {
     let ensemble = start_small();
     let mut client = Client::watching(&ensemble, TIMEOUT_MS, &BUSY);
@@ -105,6 +107,7 @@ fn paused_watcher_receives_more_events_than_the_history_holds() {
 
 /// The queues of this member hold about 200,000 events.
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn full_queues_close_only_the_watcher_of_the_busiest_path_which_then_catches_up() {
     let ensemble = start(&format!("maxSessionTimeout={TIMEOUT_MS}\ncorral.memoryMaxMiB=2"));
     create(&ensemble, &["/busy", "/config"]);

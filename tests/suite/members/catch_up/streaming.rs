@@ -59,6 +59,7 @@ fn watcher_receives_900_000_missed_events_although_it_disconnects_among_them() {
 }
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn live_events_wait_behind_a_long_catch_up() {
     let (ensemble, mut clients) = start_with_absent(1);
     let client = &mut clients[0];

@@ -269,6 +269,7 @@ fn failed_log_write_stops_the_member() {
 }
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn member_waits_while_its_disk_is_full_also_at_a_restart() {
     for fault in [
         (DiskFault::NoSpace, "/data/log/"),

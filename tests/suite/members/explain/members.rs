@@ -141,6 +141,7 @@ fn limit_that_rejects_writes_is_named() {
 }
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn many_writes_in_flight_wait_behind_each_other() {
     // The mean wait is `outstanding / rate`, and it must exceed 10 ms. With the default limit of
     // 1,000, that holds only below 100,000 writes a second. 32 connections have 1,000 each.

@@ -325,6 +325,7 @@ fn watches_with_long_paths_are_replicated_after_an_outage() {
 }
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn watches_do_not_retain_their_request_frames() {
     // ZooKeeper needs minutes.
     let mut target = Target::corral();

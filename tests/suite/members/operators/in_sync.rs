@@ -47,6 +47,7 @@ fn slow_disk_in_the_only_quorum_leaves_its_members_ready() {
 }
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn returning_follower_is_counted_only_once_it_has_applied_the_log() {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_slow_elections());
     let leader = ensemble.wait_for_leader();

@@ -44,6 +44,7 @@ fn wait_until_sessions_are_gone(other: &mut Connection) {
 }
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn write_does_not_wait_for_all_large_sessions_that_close_before_it() {
     let (_ensemble, mut other, mut sessions) = start_large_sessions(2 * TIMEOUT_MS);
 
@@ -58,6 +59,7 @@ fn write_does_not_wait_for_all_large_sessions_that_close_before_it() {
 }
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn large_sessions_end_although_their_clients_do_not_wait_for_the_reply() {
     let (_ensemble, mut other, sessions) = start_large_sessions(2 * TIMEOUT_MS);
 
@@ -70,6 +72,7 @@ fn large_sessions_end_although_their_clients_do_not_wait_for_the_reply() {
 }
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn large_sessions_that_expire_together_all_end() {
     let (_ensemble, mut other, sessions) = start_large_sessions(20_000);
     drop(sessions);

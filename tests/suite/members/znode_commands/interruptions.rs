@@ -202,6 +202,7 @@ fn deletion_passes_over_lost_replies_and_znodes_that_are_gone() {
 }
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn copy_continues_when_the_leader_dies() {
     let mut ensemble = start(3, "");
     let leader = ensemble.wait_for_leader();
