@@ -18,7 +18,7 @@
 //!   wrong when no leader lasts long.
 //! * **Stalls of the machine.** A pause of a second causes an election, so a test that needs a
 //!   stable leader uses `with_slow_elections`. A session that must survive needs a timeout well
-//!   above 3 s. The timeouts of `wait` exclude stalls, and `tools/stall.sh` causes some.
+//!   above 3 s. The timeouts of `wait` exclude stalls.
 //!   Guarantees about timing belong in the simulation.
 //! * **Fast machines.** A load that is meant to slow writes down may do so only while other tests
 //!   are running. Run such a test alone too, with `CORRAL_BIN` set to the result of `make build`.

@@ -25,7 +25,7 @@ use harness::{Connection, Ensemble, EnsembleOptions, Op};
 const TIMEOUT_MS: i32 = 60_000;
 
 /// A short session timeout. A stall of a third of the timeout rightly counts as the cause of an
-/// expiry, so the 2 s stalls of `tools/stall.sh` must stay below that.
+/// expiry, so a third must exceed the usual stalls of a busy machine.
 const SHORT_MS: i32 = 10_000;
 
 /// Starts members with an AdminServer and these configuration lines.
