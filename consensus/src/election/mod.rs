@@ -64,7 +64,6 @@ mod timer;
 mod vote_rules;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::RaftError;
@@ -85,7 +84,7 @@ use tokio::time::{Instant, sleep};
 
 use self::ballot::Ballot;
 use self::early_commit::EarlyCommit;
-use self::eligibility::Eligibility;
+use self::eligibility::Ineligibility;
 use self::heartbeat_acks::HeartbeatAcks;
 use self::leader_contact::{LeaderContact, ReceivedHeartbeat};
 use self::leader_lease::LeaderLease;
@@ -107,7 +106,7 @@ use crate::unapplied::UnappliedEntries;
 #[derive(Clone, Debug)]
 pub(crate) struct Election {
     timeouts: AdaptiveTimeouts,
-    eligibility: Eligibility,
+    ineligibility: Arc<Mutex<Ineligibility>>,
     voter_recovery: VoterRecovery,
     commit_probe: CommitProbe,
     early_commit: EarlyCommit,
@@ -143,10 +142,9 @@ pub(crate) enum NoVote {
 impl Election {
     /// Creates the state of a member that starts with this log.
     pub(crate) fn new(own: MemberId, timeouts: AdaptiveTimeouts, log: &LogStore) -> Self {
-        let voter_recovery = VoterRecovery::new(log, timeouts.clone());
         Self {
-            eligibility: Eligibility::new(voter_recovery.clone()),
-            voter_recovery,
+            ineligibility: Arc::default(),
+            voter_recovery: VoterRecovery::new(log, timeouts.clone()),
             commit_probe: CommitProbe::new(own, timeouts.clone()),
             early_commit: EarlyCommit::new(own, log.view()),
             unapplied: UnappliedEntries::new(log.view(), timeouts.clone()),
@@ -236,36 +234,6 @@ impl Election {
     /// The beat that this member's periodic tasks share.
     pub(crate) fn metronome(&self) -> Metronome {
         self.metronome
-    }
-
-    /// Whether this member may stand for election.
-    pub(crate) fn may_stand(&self) -> bool {
-        self.eligibility.may_stand()
-    }
-
-    /// Whether a request for a vote or a pre-vote may leave this member.
-    pub(crate) fn may_request_votes(&self) -> bool {
-        self.eligibility.may_request_votes()
-    }
-
-    /// Records whether this member stays out of the ensemble.
-    pub(crate) fn set_excluded(&self, excluded: bool) {
-        self.eligibility.set_excluded(excluded);
-    }
-
-    /// Records whether this member has just handed its leadership over.
-    pub(crate) fn set_handed_over(&self, has_handed_over: bool) {
-        self.eligibility.set_handed_over(has_handed_over);
-    }
-
-    /// Leaves the election to another member for this time.
-    pub(crate) fn give_head_start(&self, time: Duration) {
-        self.eligibility.give_head_start(time);
-    }
-
-    /// The remainder of the head start.
-    pub(crate) fn head_start(&self) -> Duration {
-        self.eligibility.head_start()
     }
 
     /// Whether the leader of `term` has begun to transfer its leadership.

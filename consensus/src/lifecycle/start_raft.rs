@@ -169,7 +169,11 @@ fn mismatch_fault(error: impl Display) -> Fault {
 }
 
 fn raft_config(config: &Config) -> Result<openraft::Config, Fault> {
-    let raft_config = crate::raft::config::raft_config(config)?;
+    let raft_config = crate::raft::config::raft_config(
+        config.timeouts,
+        config.sync_limit,
+        config.retention.snapshot_every,
+    )?;
     #[cfg(any(test, feature = "simulation"))]
     let raft_config =
         openraft::Config { allow_log_reversion: Some(!is_injected(Bug::ReversionForbidden)), ..raft_config };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use proto::limits;
-use runtime::{Config, ElectionTimeouts, Fault, LogRetention};
+use runtime::{ElectionTimeouts, Fault};
 
 /// openraft's shortest lease for a leader. The answer to a heartbeat is as old as a round trip when
 /// it arrives, and the next one arrives a round trip later.
@@ -15,9 +15,12 @@ const LEADER_LEASE_MIN: Duration = Duration::from_secs(3);
 const SNAPSHOT_WAIT_MAX: Duration = Duration::from_secs(3_600);
 
 /// Builds openraft's configuration.
-pub(crate) fn raft_config(config: &Config) -> Result<openraft::Config, Fault> {
-    let ElectionTimeouts { heartbeat, election_min, election_max } = config.timeouts;
-    let LogRetention { snapshot_every, .. } = config.retention;
+pub(crate) fn raft_config(
+    timeouts: ElectionTimeouts,
+    sync_limit: Duration,
+    snapshot_every: u64,
+) -> Result<openraft::Config, Fault> {
+    let ElectionTimeouts { heartbeat, election_min, election_max } = timeouts;
 
     let config = openraft::Config {
         cluster_name: "corral".to_owned(),
@@ -25,7 +28,7 @@ pub(crate) fn raft_config(config: &Config) -> Result<openraft::Config, Fault> {
         election_timeout_min: millis(election_min),
         // A leader accepts no writes if the last answer of its quorum is older than this. The
         // elections of `ElectionTimer` use the configured timeout.
-        election_timeout_max: millis(election_max.max(LEADER_LEASE_MIN).max(config.sync_limit)),
+        election_timeout_max: millis(election_max.max(LEADER_LEASE_MIN).max(sync_limit)),
         // `ElectionTimer` and `peer::send_heartbeats` have the only timers.
         enable_tick: false,
         enable_elect: false,
@@ -64,40 +67,11 @@ fn millis(duration: Duration) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use std::path::PathBuf;
-
-    use machine::EntryFlags;
-    use proto::MemberId;
-    use proto::server_list::ServerList;
-    use runtime::{ContainerCleanup, FeatureLevelConfig};
-
     use super::*;
-
-    fn config() -> Config {
-        Config {
-            member: MemberId::new(1),
-            boot: 0,
-            servers: ServerList::default(),
-            listen: None,
-            data_dir: PathBuf::new(),
-            log_dir: PathBuf::new(),
-            timeouts: ElectionTimeouts::default(),
-            tick: Duration::from_secs(2),
-            session_timeout_min: Duration::from_secs(4),
-            sync_limit: Duration::from_secs(10),
-            retention: LogRetention::default(),
-            sync_delay: Duration::ZERO,
-            entry_flags: EntryFlags::default(),
-            container_cleanup: ContainerCleanup::default(),
-            state_bytes_max: None,
-            feature_levels: FeatureLevelConfig::default(),
-            disk_reserve: 0,
-        }
-    }
 
     #[test]
     fn restarted_leader_does_not_resume_its_term() {
-        let raft = raft_config(&config()).unwrap();
+        let raft = raft_config(ElectionTimeouts::default(), Duration::ZERO, 1).unwrap();
         // openraft's default can lose acknowledged writes silently.
         assert_eq!(raft.enable_leader_restore, Some(false));
         assert_eq!(raft.enable_pre_vote, Some(true));
@@ -105,8 +79,8 @@ mod tests {
 
     #[test]
     fn election_timeout_not_above_heartbeat_is_rejected() {
-        let mut invalid = config();
-        invalid.timeouts.election_min = invalid.timeouts.heartbeat;
-        assert!(raft_config(&invalid).is_err());
+        let usual = ElectionTimeouts::default();
+        let invalid = ElectionTimeouts { election_min: usual.heartbeat, ..usual };
+        assert!(raft_config(invalid, Duration::ZERO, 1).is_err());
     }
 }

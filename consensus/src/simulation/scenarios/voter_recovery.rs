@@ -70,13 +70,18 @@ async fn deposed_leader_is_confirmed(bug: Option<Bug>) -> bool {
 
     // The ensemble recovers when the new leader returns.
     if !confirmed {
-        start(&cluster, [new]);
-        all_serve(&cluster, &[1, 2, 3]).await;
-        // The next write persists the fact that the emptied member has caught up.
-        write(&cluster, emptied).await;
-        all_votes_recovered(&cluster).await;
+        recover(&cluster, new, emptied).await;
     }
     confirmed
+}
+
+/// Starts the `absent` member of three, and waits until the `emptied` one has recovered its vote.
+async fn recover(cluster: &Arc<SimCluster>, absent: u64, emptied: u64) {
+    start(cluster, [absent]);
+    all_serve(cluster, &[1, 2, 3]).await;
+    // The next write persists the fact that the emptied member has caught up.
+    write(cluster, emptied).await;
+    all_votes_recovered(cluster).await;
 }
 
 /// A member helps to elect a new leader, and then loses its disk. It must not confirm the old
@@ -158,11 +163,7 @@ async fn partly_refilled_member_leads(bug: Option<Bug>) -> bool {
 
     // The ensemble recovers when the old leader returns.
     if !led {
-        start(&cluster, [old]);
-        all_serve(&cluster, &[1, 2, 3]).await;
-        // The next write persists the fact that the emptied member has caught up.
-        write(&cluster, emptied).await;
-        all_votes_recovered(&cluster).await;
+        recover(&cluster, old, emptied).await;
     }
     led
 }

@@ -11,7 +11,6 @@ use harness::load_check::check_load;
 use harness::{Load, wait};
 
 use super::notices::{STATIC_LIBRARIES, assert_notices};
-use super::versions::assert_ascending;
 use super::zkcli;
 use crate::prepared;
 

@@ -10,7 +10,7 @@ const SCRIPT: &str = "deploy/build/version.sh";
 
 /// Asserts that both package managers see each version as an upgrade of the one before it.
 #[track_caller]
-pub(super) fn assert_ascending(versions: &[impl AsRef<str>]) {
+fn assert_ascending(versions: &[impl AsRef<str>]) {
     for pair in versions.windows(2) {
         let [older, newer] = [pair[0].as_ref(), pair[1].as_ref()];
         run_successfully(Command::new("dpkg").args(["--compare-versions", older, "lt", newer]));
