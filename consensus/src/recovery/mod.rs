@@ -18,7 +18,7 @@
 //!
 //! # A member returns with an empty disk
 //!
-//! 1. [`VoterRecovery`] starts with all restrictions: the member neither votes, nor stands for
+//! 1. [`voter_recovery`] starts with all restrictions: the member neither votes, nor stands for
 //!    election, nor counts toward a quorum.
 //! 2. The member asks each peer for its [`Disk`]. [`decision::decide`] finds that the ensemble
 //!    exists, and lets the member claim a new incarnation, so that the peers reject its old log.
@@ -44,4 +44,3 @@ pub(crate) use assessment::{PeerLogState, RecoveryAssessment, assess};
 pub(crate) use disk::Disk;
 pub use readiness::NotReadyReason;
 pub(crate) use readiness::Readiness;
-pub(crate) use voter_recovery::VoterRecovery;

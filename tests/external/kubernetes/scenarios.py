@@ -18,7 +18,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from kazoo.client import KazooClient
-from release import CHART, HERE, IMAGE, JAVA_IMAGE, PREVIOUS_IMAGE, Release, run, wait_until, writers
+from release import HERE, IMAGE, JAVA_IMAGE, PREVIOUS_IMAGE, Release, run, wait_until, writers
 
 
 @contextmanager

@@ -19,7 +19,7 @@
 //!    openraft, which may now count this member toward the quorum of the entry.
 //! 4. openraft reads the entry for each follower and to apply it, nearly always from the cache. An
 //!    older entry is read from the journal, on a thread for blocking work.
-//! 5. When the state on disk is durable beyond the entry, [`compaction`](crate::compaction) may
+//! 5. When the state on disk is durable beyond the entry, log compaction may
 //!    purge it. [`size`] tells how far to purge a log that is too large. The journal frees the
 //!    space in whole segments.
 //!

@@ -2,7 +2,7 @@
 //!
 //! Despite its name, this file does not implement *voter recovery*, in which a member that starts
 //! with an empty log regains its vote. It only loads the flags that record the progress of that
-//! procedure. See [`crate::recovery::voter_recovery`] and `docs/internals/voter-recovery.md`.
+//! procedure. See `docs/internals/voter-recovery.md`.
 
 use std::ops::Range;
 

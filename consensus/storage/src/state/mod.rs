@@ -11,7 +11,7 @@
 //!
 //! # One change
 //!
-//! 1. [`apply`](crate::apply) takes the changed records from the state machine after whole entries.
+//! 1. Apply takes the changed records from the state machine after whole entries.
 //! 2. The [`write_buffer`] collects them until they are old or large enough, and then they are
 //!    queued for the state thread. Apply waits only if that queue is full.
 //! 3. The thread writes the changes and their position in one atomic batch ([`database`]). [`keys`]

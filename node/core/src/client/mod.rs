@@ -16,7 +16,7 @@
 //! 1. [`listener`] accepts the socket within the connection limits, and [`tls_handshake`] secures
 //!    it if the client uses TLS. From here on it is a [`stream`]. If its first four bytes are a
 //!    four-letter word, the handler that the server has supplied answers it. The port selects the
-//!    dialect of the protocol: ZooKeeper's, or on the [`keeper_port`] that of Keeper, ClickHouse's
+//!    dialect of the protocol: ZooKeeper's, or on its own port that of Keeper, ClickHouse's
 //!    replacement for ZooKeeper, which has additional requests.
 //! 2. [`accept`] reads the connect request. [`handshake`] proposes to open a new session, or to
 //!    *attach* an existing one, which moves it to this connection. It waits until this member has

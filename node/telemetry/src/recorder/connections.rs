@@ -2,7 +2,7 @@
 //!
 //! Each open connection holds its own [`ConnectionRecord`]. When it ends, the record moves into a
 //! ring buffer of [`ConnectionRecords`]. The constructors take a *share*, the unit in which the
-//! [`Recorder`] divides its memory.
+//! [`Recorder`](super::Recorder) divides its memory.
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::AddAssign;
