@@ -29,6 +29,13 @@ pub struct LocalEnsemble {
 impl LocalEnsemble {
     /// Starts three members with the ports of [`reserve_ports`], and waits for a leader.
     pub fn start(first_port: u16) -> Self {
+        let ensemble = Self::spawn(first_port);
+        ensemble.wait_for_line("Ctrl-C");
+        ensemble
+    }
+
+    /// Like [`Self::start`], but does not wait.
+    pub fn spawn(first_port: u16) -> Self {
         let directory = tempfile::tempdir().expect("create a directory");
         let output = File::create(directory.path().join("output")).expect("create a file");
 
@@ -38,9 +45,7 @@ impl LocalEnsemble {
         }
         let process = command.current_dir(&directory).stdout(output).spawn().expect("run corral");
 
-        let ensemble = Self { directory, first_port, process };
-        ensemble.wait_for_line("Ctrl-C");
-        ensemble
+        Self { directory, first_port, process }
     }
 
     /// The client addresses of the members.

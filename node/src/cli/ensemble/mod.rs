@@ -114,11 +114,11 @@ impl Ensemble<'_> {
         code
     }
 
-    /// Reports members that have exited. Returns an exit code if one exited during startup, or if
+    /// Reports members that have exited. Returns an exit code if one has failed to start, or if
     /// none is left.
     fn report_ended_members(&mut self) -> Option<ExitCode> {
         for child in &mut self.children {
-            let Some(ProcessEnd { status, log_lines }) = child.take_end() else { continue };
+            let Some(ProcessEnd { status, has_failed, log_lines }) = child.take_end() else { continue };
             let member = child.member();
             print(format_args!(
                 "member {} has ended ({status}); last lines of {}:",
@@ -128,7 +128,8 @@ impl Ensemble<'_> {
             for line in log_lines {
                 print(format_args!("    {line}"));
             }
-            if self.has_started {
+            // Clients can be served, and a test can kill the leader, before this task has seen one.
+            if self.has_started || !has_failed {
                 let zoo_cfg = member.zoo_cfg.to_string_lossy();
                 print(format_args!("restart it with: {}", command(&["serve", &zoo_cfg])));
             } else {

@@ -32,6 +32,8 @@ pub(super) struct MemberProcess {
 pub(super) struct ProcessEnd {
     /// Exit code or signal.
     pub(super) status: String,
+    /// Whether it has given up by itself. Otherwise somebody has stopped or killed it.
+    pub(super) has_failed: bool,
     /// The last lines of its log.
     pub(super) log_lines: Vec<String>,
 }
@@ -75,15 +77,19 @@ impl MemberProcess {
             return None;
         }
 
-        let status = match self.process.try_wait() {
+        let (status, has_failed) = match self.process.try_wait() {
             Ok(None) => return None,
-            Ok(Some(status)) => describe(status),
-            Err(error) => error.to_string(),
+            Ok(Some(status)) => (describe(status), status.code().is_some_and(|code| code != 0)),
+            Err(error) => (error.to_string(), true),
         };
 
         self.end_reported = true;
         let log = fs::read(&self.member.log).unwrap_or_default();
-        Some(ProcessEnd { status, log_lines: last_lines(&String::from_utf8_lossy(&log), LOG_LINES_SHOWN) })
+        Some(ProcessEnd {
+            status,
+            has_failed,
+            log_lines: last_lines(&String::from_utf8_lossy(&log), LOG_LINES_SHOWN),
+        })
     }
 
     /// Stops the member, even if the user has restarted it, and waits for it to exit.

@@ -49,6 +49,17 @@ fn advised_commands_work_beside_a_web_application_and_ctrl_c_stops_restarted_mem
 }
 
 #[test]
+fn member_that_is_killed_before_a_leader_is_reported_ends_no_other() {
+    let (first_port, _ports) = reserve_ports();
+    let ensemble = LocalEnsemble::spawn(first_port);
+    let file = ensemble.directory.path().join("corral-data/1/data/zookeeper_server.pid");
+    let pid = || Pid::from_raw(fs::read_to_string(&file).ok()?.parse().ok()?);
+
+    kill_process(wait::until("the member had a pid file", pid), Signal::KILL).unwrap();
+    assert!(ensemble.wait_for_line("restart it with").contains("/1/zoo.cfg"));
+}
+
+#[test]
 fn members_end_with_the_terminal_of_their_ensemble() {
     let (first_port, _ports) = reserve_ports();
     let mut ensemble = LocalEnsemble::start(first_port);
