@@ -53,7 +53,7 @@ impl StoreBuilder<TypeConfig, LogStore, Applier, OpenLog> for StoreFactory {
         )
         .unwrap();
         let (store, machine, progress) =
-            StateStore::open_with(&dir.path().join("state"), Default::default(), None).unwrap();
+            StateStore::open(&dir.path().join("state"), Default::default(), None).unwrap();
 
         let replica = Arc::new(Replica::new(machine, Vec::new(), Arc::new(NoListener)));
         let log_store = log.store();

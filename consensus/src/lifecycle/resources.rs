@@ -106,7 +106,7 @@ pub(crate) fn open(
     let log_bytes_max = disk_space.log_bytes_max(&config.retention);
     let open_log =
         || Log::open(&dirs.log, config.member, config.sync_delay, log_bytes_max, disk_space.log.clone());
-    let open_state = || StateStore::open_with(&dirs.state, disk_space.state.clone(), in_memory);
+    let open_state = || StateStore::open(&dirs.state, disk_space.state.clone(), in_memory);
     let (log, state) = if has_state {
         // In parallel: each reads all its files, and neither needs the other.
         std::thread::scope(|scope| {

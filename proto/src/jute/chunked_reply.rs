@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 use bytes::{Bytes, BytesMut};
 
 use super::write::Writer;
-use super::{multi, reply};
+use super::{multi_reply, reply};
 use crate::reply::Listing;
 use crate::{ArcSlice, Names, Reply, Xid, Zxid};
 
@@ -71,14 +71,14 @@ impl ChunkWriter {
                 for (op, result) in results {
                     match result {
                         Ok(reply) => {
-                            multi::header(&mut self.open, op.to_wire(), false, 0);
+                            multi_reply::header(&mut self.open, op.to_wire(), false, 0);
                             self.reply(reply);
                         }
-                        Err(code) => multi::error_result(&mut self.open, code.to_wire()),
+                        Err(code) => multi_reply::error_result(&mut self.open, code.to_wire()),
                     }
                 }
                 // The end marker.
-                multi::header(&mut self.open, -1, true, -1);
+                multi_reply::header(&mut self.open, -1, true, -1);
             }
             Reply::Listing(listing) => self.listing(listing),
             Reply::KeeperMultiRead(results) => {
@@ -86,13 +86,13 @@ impl ChunkWriter {
                 // record.
                 for (op, result) in results {
                     let error = result.as_ref().map_or_else(|code| code.to_wire(), |_| 0);
-                    multi::header(&mut self.open, op.to_wire(), false, error);
+                    multi_reply::header(&mut self.open, op.to_wire(), false, error);
                     if let Ok(reply) = result {
                         self.reply(reply);
                     }
                 }
                 // The end marker.
-                multi::header(&mut self.open, -1, true, -1);
+                multi_reply::header(&mut self.open, -1, true, -1);
             }
             _ => reply::write_body(&mut self.open, reply),
         }

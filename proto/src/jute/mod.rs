@@ -8,6 +8,7 @@ pub mod connect;
 pub mod frame;
 mod keeper;
 mod multi;
+mod multi_reply;
 pub mod read;
 pub mod reply;
 pub mod request;

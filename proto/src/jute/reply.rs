@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::read::{Malformed, Reader};
 use super::write::Writer;
-use super::{acl, chunked_reply, frame, multi};
+use super::{acl, chunked_reply, frame, multi_reply};
 use crate::{Acl, Code, EventKind, Id, Names, Reply, Stat, Text, Xid, Zxid};
 
 /// The state in all watch events: connected.
@@ -85,9 +85,9 @@ pub(super) fn write_body(out: &mut BytesMut, reply: &Reply) {
             acl::write_list(out, list);
             out.stat(stat);
         }
-        Reply::Multi(results) => multi::write_results(out, results),
+        Reply::Multi(results) => multi_reply::write_results(out, results),
         Reply::MultiFailed { operations, failed_index, code } => {
-            multi::write_failure(out, *operations, *failed_index, *code);
+            multi_reply::write_failure(out, *operations, *failed_index, *code);
         }
         Reply::SyncPath(path) => out.buffer(path.as_deref().map(str::as_bytes)),
         Reply::Ephemerals(paths) => {

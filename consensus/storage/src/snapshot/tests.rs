@@ -7,7 +7,7 @@ use crate::state::StateStore;
 use crate::state::tests::{TestState, close};
 
 async fn state_with_znodes(dir: &std::path::Path, znodes: u32) -> (StateStore, TestState) {
-    let (store, machine, progress) = StateStore::open(dir, Default::default()).unwrap();
+    let (store, machine, progress) = StateStore::open(dir, Default::default(), None).unwrap();
     let mut state = TestState::new(machine, progress);
     let data = Bytes::from(vec![7; 10_000]);
     for number in 0..znodes {
@@ -73,7 +73,7 @@ async fn snapshot_contains_no_later_changes() {
     close(target).await;
     assert!(!other.path().join("state-1").exists());
 
-    let (target, machine, progress) = StateStore::open(other.path(), Default::default()).unwrap();
+    let (target, machine, progress) = StateStore::open(other.path(), Default::default(), None).unwrap();
     assert_eq!((machine.digest(), progress), expected);
     close(target).await;
 }
@@ -89,7 +89,7 @@ async fn truncated_or_damaged_snapshot_is_discarded() {
     chunks.iter().for_each(|chunk| checksum.add(chunk));
     let (bytes, crc) = checksum.get();
 
-    let (target, machine, _) = StateStore::open(other.path(), Default::default()).unwrap();
+    let (target, machine, _) = StateStore::open(other.path(), Default::default(), None).unwrap();
     let before = machine.digest();
 
     let receiving_store = target.clone();
@@ -135,7 +135,7 @@ async fn truncated_or_damaged_snapshot_is_discarded() {
         std::fs::read_dir(other.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
     assert_eq!(left.len(), 2, "CURRENT and the state it names: {left:?}");
 
-    let (target, machine, _) = StateStore::open(other.path(), Default::default()).unwrap();
+    let (target, machine, _) = StateStore::open(other.path(), Default::default(), None).unwrap();
     assert_eq!(machine.digest(), before);
     close(target).await;
 }

@@ -35,24 +35,12 @@ impl StateStore {
         Self(backend)
     }
 
-    /// Opens the state in `root` or creates an empty one, and reads all of it.
-    ///
-    /// # Errors
-    /// A [`Fault`] if the state is damaged.
-    #[cfg(test)]
-    pub(crate) fn open(
-        root: &Path,
-        guard: Arc<SpaceGuard>,
-    ) -> Result<(Self, Machine, AppliedPosition), Fault> {
-        Self::open_with(root, guard, None)
-    }
-
     /// Opens the state in `root` or creates an empty one. Reads all of it, unless the caller has it
     /// `in_memory`.
     ///
     /// # Errors
     /// A [`Fault`] if the state is damaged.
-    pub fn open_with(
+    pub fn open(
         root: &Path,
         guard: Arc<SpaceGuard>,
         in_memory: Option<Machine>,

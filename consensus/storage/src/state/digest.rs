@@ -229,7 +229,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn digest_covers_the_state_at_the_marker() {
         let dir = tempfile::tempdir().unwrap();
-        let (store, machine, progress) = StateStore::open(dir.path(), Default::default()).unwrap();
+        let (store, machine, progress) = StateStore::open(dir.path(), Default::default(), None).unwrap();
         let mut state = TestState::new(machine, progress);
         for number in 0..300 {
             state.create(&store, &format!("/n{number}"), &Bytes::from(vec![7; 4_000])).await;
@@ -254,7 +254,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn stopping_member_computes_no_digest() {
         let dir = tempfile::tempdir().unwrap();
-        let (store, machine, progress) = StateStore::open(dir.path(), Default::default()).unwrap();
+        let (store, machine, progress) = StateStore::open(dir.path(), Default::default(), None).unwrap();
         let mut state = TestState::new(machine, progress);
         state.create(&store, "/a", &Bytes::new()).await;
 
@@ -269,7 +269,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn replayed_markers_are_skipped_and_old_digests_discarded() {
         let dir = tempfile::tempdir().unwrap();
-        let (store, machine, progress) = StateStore::open(dir.path(), Default::default()).unwrap();
+        let (store, machine, progress) = StateStore::open(dir.path(), Default::default(), None).unwrap();
         let mut state = TestState::new(machine, progress);
         state.create(&store, "/a", &Bytes::new()).await;
 

@@ -479,7 +479,7 @@ mod tests {
         state.create(&store, "/after", &Bytes::new()).await;
         close(store).await;
 
-        let (store, found, _) = StateStore::open(dir.path(), Arc::default()).unwrap();
+        let (store, found, _) = StateStore::open(dir.path(), Arc::default(), None).unwrap();
         assert_eq!(found.digest(), state.machine.digest());
         close(store).await;
     }

@@ -86,7 +86,7 @@ pub(crate) async fn close(store: StateStore) {
 }
 
 fn open(root: &Path) -> (StateStore, TestState) {
-    let (store, machine, progress) = StateStore::open(root, Default::default()).unwrap();
+    let (store, machine, progress) = StateStore::open(root, Default::default(), None).unwrap();
     (store, TestState::new(machine, progress))
 }
 
@@ -273,7 +273,7 @@ async fn state_opens_without_its_current_files() {
     fs::remove_file(&current).unwrap();
     fs::create_dir(dir.path().join("state-7")).unwrap();
     fs::write(dir.path().join("state-7/000009.sst"), "").unwrap();
-    let refusal = StateStore::open(dir.path(), Default::default()).err().unwrap().to_string();
+    let refusal = StateStore::open(dir.path(), Default::default(), None).err().unwrap().to_string();
     assert!(refusal.contains("CURRENT is missing") && refusal.contains("state-7"), "{refusal}");
 }
 
@@ -298,7 +298,7 @@ async fn damaged_state_is_refused() {
     }
     assert_eq!(flipped, 1);
 
-    let Err(fault) = StateStore::open(dir.path(), Default::default()) else { panic!("it was loaded") };
+    let Err(fault) = StateStore::open(dir.path(), Default::default(), None) else { panic!("it was loaded") };
     assert!(matches!(fault, Fault::Damaged(_)));
     assert!(fault.to_string().contains("run `corral recover`"), "{fault}");
 }
@@ -323,7 +323,7 @@ async fn table_files_have_the_released_format_and_newer_ones_are_not_damage() {
         fs::write(path, bytes).unwrap();
     }
 
-    let Err(fault) = StateStore::open(dir.path(), Default::default()) else { panic!("it was loaded") };
+    let Err(fault) = StateStore::open(dir.path(), Default::default(), None) else { panic!("it was loaded") };
     assert!(matches!(fault, Fault::Other(_)), "{fault:?}");
     assert!(fault.to_string().ends_with("written by a newer build. Start that build"), "{fault}");
 }

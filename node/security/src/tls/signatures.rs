@@ -16,8 +16,6 @@ use openssl::x509::X509;
 use rustls::sign::SigningKey;
 use rustls::{CertificateError, DigitallySignedStruct, SignatureAlgorithm, SignatureScheme};
 
-use super::trust::other_error;
-
 const RSA_BITS_MIN: u32 = 2_048;
 
 const SUPPORTED_KEYS: &str = "RSA from 2048 bits, EC with P-256, P-384 or P-521, Ed25519 and Ed448";
@@ -227,4 +225,9 @@ pub(super) fn describe_key<T: HasPublic + HasParams>(key: &PKeyRef<T>) -> String
 
 fn curve<T: HasPublic + HasParams>(key: &PKeyRef<T>) -> Option<Nid> {
     (key.id() == Id::EC).then(|| key.ec_key().ok()?.group().curve_name())?
+}
+
+/// An error for which rustls has no name.
+pub(super) fn other_error(reason: String) -> CertificateError {
+    CertificateError::Other(rustls::OtherError(Arc::new(std::io::Error::other(reason))))
 }

@@ -12,7 +12,6 @@
 //! * The validity period of an anchor is ignored.
 //! * Only the leaf certificate's purpose is checked, and `anyExtendedKeyUsage` allows any purpose.
 //! * A certificate that is itself in the trust store needs no issuer, purpose or valid dates.
-use std::sync::Arc;
 
 use openssl::asn1::{Asn1Time, Asn1TimeRef};
 use openssl::error::ErrorStack;
@@ -20,11 +19,11 @@ use openssl::stack::Stack;
 use openssl::x509::store::{X509Store, X509StoreBuilder};
 use openssl::x509::verify::{X509VerifyFlags, X509VerifyParam};
 use openssl::x509::{X509, X509ExtendedKeyUsage, X509Ref, X509StoreContext, X509StoreContextRef};
-use rustls::{CertificateError, OtherError};
+use rustls::CertificateError;
 use rustls_pki_types::{CertificateDer, UnixTime};
 
 use super::revocation::RevocationLists;
-use super::signatures::describe_key;
+use super::signatures::{describe_key, other_error};
 
 /// OpenSSL's level for 112 bits of security: RSA from 2,048 bits, and no SHA-1.
 const SECURITY_LEVEL: i32 = 2;
@@ -160,11 +159,6 @@ fn rejection(context: &X509StoreContextRef) -> CertificateError {
         }
         _ => other_error(context.error().to_string()),
     }
-}
-
-/// An error for which rustls has no name.
-pub(super) fn other_error(reason: String) -> CertificateError {
-    CertificateError::Other(OtherError(Arc::new(std::io::Error::other(reason))))
 }
 
 /// Says why a certificate is rejected, for the log.

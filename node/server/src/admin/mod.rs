@@ -55,7 +55,7 @@ mod watch_listing;
 pub(crate) use client_questions::ClientQuestions;
 pub use endpoints::{Interface, Need, endpoints};
 pub(crate) use four_letter::FourLetterWords;
-pub use http::RefusalReason;
+pub use http::refusal::RefusalReason;
 pub(crate) use http::{HttpServer, admin_routes, metrics_routes};
 pub use identity::ServerIdentity;
 pub(crate) use state::AdminState;

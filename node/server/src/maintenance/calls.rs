@@ -9,12 +9,13 @@ use bytes::Bytes;
 use consensus::{InspectError, Inspector};
 use futures_util::future::BoxFuture;
 use node_core::context::ServerContext;
+use node_telemetry::recorder::connections::NoticeKind;
 use proto::{MemberId, SessionId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 
-use super::{drain, leader, session};
+use super::{drain, leader};
 
 /// A request from one member to another. The variant names must differ from those of the questions,
 /// which use the same RPC.
@@ -59,9 +60,19 @@ impl Call {
             Self::AcceptsSessions => encode(&drain::accepts_sessions(context).await),
             Self::SetDrain { rate, operator } => encode(&drain::set_own(context, rate, &operator)),
             Self::DrainProgress => encode(&drain::own_progress(context)),
-            Self::EndSession { id, operator } => encode(&session::propose_end(context, id, operator).await),
+            Self::EndSession { id, operator } => encode(&propose_end(context, id, operator).await),
         }
     }
+}
+
+/// Handles [`Call::EndSession`] on the leader.
+async fn propose_end(context: &ServerContext, id: SessionId, operator: String) -> bool {
+    context.recorder.operator_ends(id, &operator, runtime::wall());
+    let is_proposed = context.consensus.expire_session(id).await;
+    if is_proposed {
+        context.recorder.notice(id, NoticeKind::EndedByOperator { operator });
+    }
+    is_proposed
 }
 
 /// Checks that an operator has named a member of the ensemble.

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use node_core::context::ServerContext;
-use node_telemetry::recorder::connections::NoticeKind;
 use proto::SessionId;
 use tokio::time::timeout;
 
@@ -55,14 +54,4 @@ pub(crate) async fn request_end(context: &ServerContext, id: SessionId, operator
     let leader = context.consensus.status().borrow().leader.context("this member has no leader")?;
     let reply = Call::EndSession { id, operator }.send(context, leader).await;
     reply.with_context(|| format!("the leader, member {leader}"))
-}
-
-/// Handles [`request_end`] on the leader.
-pub(super) async fn propose_end(context: &ServerContext, id: SessionId, operator: String) -> bool {
-    context.recorder.operator_ends(id, &operator, runtime::wall());
-    let is_proposed = context.consensus.expire_session(id).await;
-    if is_proposed {
-        context.recorder.notice(id, NoticeKind::EndedByOperator { operator });
-    }
-    is_proposed
 }

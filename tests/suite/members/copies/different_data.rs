@@ -9,7 +9,7 @@ use storage::state::StateStore;
 /// Deletes a znode from the state of a stopped member, behind the back of its log.
 fn lose_znode(ensemble: &Ensemble, id: usize, path: &str) {
     let directory = ensemble.directory(id).join("data/state");
-    let (store, _, position) = StateStore::open_with(&directory, Default::default(), None).unwrap();
+    let (store, _, position) = StateStore::open(&directory, Default::default(), None).unwrap();
     let deletion = (RecordKey::Znode(ZnodePath::parse(path).unwrap()), None);
 
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();

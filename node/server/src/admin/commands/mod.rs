@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 
 use super::Need;
 use super::action::OperatorAction;
-use super::http::RefusalReason;
+use super::http::refusal::RefusalReason;
 use super::json;
 use super::maintenance::Task;
 use super::report::{NOT_SERVING, Report};

@@ -32,9 +32,9 @@ use node_security::auth;
 use proto::limits::CONSOLE_REQUESTS_MAX;
 use tokio::sync::Semaphore;
 
-use super::RefusalReason;
 use super::access::log_rejected_login;
 use super::browsers::{is_from_another_origin, names_this_member};
+use super::refusal::RefusalReason;
 use crate::admin::credentials::{Administrator, Caller, Denial, PROOF_ADVICE, authorize, claimed_user};
 use crate::admin::endpoints::need_of_route;
 use crate::admin::maintenance::{Task, audit_refusal};
