@@ -205,35 +205,20 @@ impl Mirror {
 
     /// The record of a znode; `None` if it does not exist, is not copied, or has no ACL yet.
     fn znode_record(&self, path: &ZnodePath) -> Option<Record> {
-        let Znode {
-            data,
-            acl,
-            czxid,
-            mzxid,
-            pzxid,
-            ctime,
-            mtime,
-            version,
-            children_created,
-            aversion,
-            owner,
-        } = self.znodes.get(path).filter(|_| path.as_str() != CONFIG)?.clone();
-        let path = path.clone();
-        let acl = acl?;
-        let kind = self.kind_of(owner)?;
+        let znode = self.znodes.get(path).filter(|_| path.as_str() != CONFIG)?;
         Some(Record::Znode(ZnodeRecord {
-            path,
-            data,
-            acl,
-            czxid,
-            mzxid,
-            pzxid,
-            ctime,
-            mtime,
-            version,
-            aversion,
-            children_created,
-            kind,
+            path: path.clone(),
+            data: znode.data.clone(),
+            acl: znode.acl.clone()?,
+            czxid: znode.czxid,
+            mzxid: znode.mzxid,
+            pzxid: znode.pzxid,
+            ctime: znode.ctime,
+            mtime: znode.mtime,
+            version: znode.version,
+            aversion: znode.aversion,
+            children_created: znode.children_created,
+            kind: self.kind_of(znode.owner)?,
         }))
     }
 

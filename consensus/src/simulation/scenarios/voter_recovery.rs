@@ -35,8 +35,8 @@ fn three(bug: Option<Bug>) -> Arc<SimCluster> {
     steps::three_members(bug, |retention| retention.snapshot_every >= 1_000)
 }
 
-/// Whether a deposed leader gets its leadership confirmed by a member that has lost its disk.
-async fn deposed_leader_is_confirmed(bug: Option<Bug>) -> bool {
+/// Starts three members, writes at each, and waits until all may vote.
+async fn three_with_writes(bug: Option<Bug>) -> Arc<SimCluster> {
     let cluster = three(bug);
     start(&cluster, 1..=3);
     all_serve(&cluster, &[1, 2, 3]).await;
@@ -44,6 +44,12 @@ async fn deposed_leader_is_confirmed(bug: Option<Bug>) -> bool {
         write(&cluster, member).await;
     }
     all_votes_recovered(&cluster).await;
+    cluster
+}
+
+/// Whether a deposed leader gets its leadership confirmed by a member that has lost its disk.
+async fn deposed_leader_is_confirmed(bug: Option<Bug>) -> bool {
+    let cluster = three_with_writes(bug).await;
 
     // Isolate the leader, and let the others elect a new one and write.
     let old = leader(&cluster, &[1, 2, 3]).await;
@@ -129,13 +135,7 @@ fn emptied_member_waits_for_all_voters_before_it_acknowledges() {
 /// Whether a member that lost its disk, and received only part of its log again, is elected by one
 /// that never had the rest.
 async fn partly_refilled_member_leads(bug: Option<Bug>) -> bool {
-    let cluster = three(bug);
-    start(&cluster, 1..=3);
-    all_serve(&cluster, &[1, 2, 3]).await;
-    for member in 1..=3 {
-        write(&cluster, member).await;
-    }
-    all_votes_recovered(&cluster).await;
+    let cluster = three_with_writes(bug).await;
 
     // Commit writes that the isolated member misses.
     let old = leader(&cluster, &[1, 2, 3]).await;
