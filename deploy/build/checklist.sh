@@ -55,12 +55,12 @@ step check-watches "$programs"
 step differential "$programs"
 step go-zookeeper "$programs" "make build && tests/external/clients/go/run.sh $server"
 step fuzz "$programs" "make fuzz FUZZ=60"
-for scenario in $(sed -nE '/^SCENARIOS = /,/^]/s/^    (.*),$/\1/p' tests/external/kubernetes/scenarios.py); do
+while read -r scenario; do
     step "$scenario" "$programs" "make check-kubernetes ONLY=$scenario"
-done
-for application in $(sed -nE 's/^    "(.*)": .*/\1/p' tests/external/applications/drivers/__init__.py); do
+done < <(sed -nE '/^SCENARIOS = /,/^]/s/^    (.*),$/\1/p' tests/external/kubernetes/scenarios.py)
+while read -r application; do
     step "$application" "$programs" "make check-applications ONLY=$application"
-done
+done < <(sed -nE 's/^    "(.*)": .*/\1/p' tests/external/applications/drivers/__init__.py)
 step zuul-tests "$programs" "make check-applications ONLY=zuul-tests"
 step soak "$programs"
 step fault-table "$programs" "make build && CORRAL_BIN=$server tests/tools/bench/fault_table/run.sh \

@@ -8,6 +8,8 @@
 All texts come from the sources and packages that the build uses, so they cannot fall behind.
 """
 
+from __future__ import annotations
+
 import json
 import os
 import re
@@ -16,6 +18,7 @@ import subprocess
 import sys
 from collections import defaultdict
 from pathlib import Path
+from typing import Any
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -39,11 +42,11 @@ BUNDLED = {
 }
 
 
-def output(*command, **options):
-    return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True, **options).stdout.strip()
+def output(*command: str, cwd: Path | None = None) -> str:
+    return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True, cwd=cwd).stdout.strip()
 
 
-def write_server(directory, binary):
+def write_server(directory: Path, binary: str) -> None:
     (directory / "README").write_text(README)
     (directory / "crates.txt").write_text(crate_notices(linked_crates()), encoding="utf-8")
 
@@ -55,18 +58,18 @@ def write_server(directory, binary):
         write_system(directory, static_libraries())
 
 
-def rust_documents():
+def rust_documents() -> Path:
     return Path(output("rustc", "--print", "sysroot")) / "share/doc/rust"
 
 
-def static_libraries():
+def static_libraries() -> list[str]:
     """Returns the paths of the host's static libraries that static.sh links."""
     openssl = output("pkg-config", "--static", "--libs-only-l", "libssl").replace("-l", "").split()
     compiler = os.environ.get("CXX", "c++")
     return [output(compiler, f"-print-file-name=lib{name}.a") for name in ["c", "gcc", "stdc++", *openssl]]
 
 
-def linked_crates():
+def linked_crates() -> list[tuple[str, str]]:
     """Returns the name and version of each third-party crate in the server."""
     tree = ["cargo", "tree", "--locked", "--package=corral", "--edges=normal", "--prefix=none"]
     # `cargo tree` prints a path for this project's own crates.
@@ -74,7 +77,7 @@ def linked_crates():
     return sorted({(name, version[1:]) for name, version, *_ in map(str.split, lines)})
 
 
-def crate_notices(crates):
+def crate_notices(crates: list[tuple[str, str]]) -> str:
     """Returns each distinct licence text once, headed by the crates to which it applies."""
     metadata = json.loads(output("cargo", "metadata", "--locked", "--format-version=1", cwd=ROOT))
     packages = {(package["name"], package["version"]): package for package in metadata["packages"]}
@@ -88,7 +91,7 @@ def crate_notices(crates):
     return "".join("\n".join(["=" * 100, *names, "-" * 100, text, "", ""]) for text, names in users.items())
 
 
-def licence_texts(package):
+def licence_texts(package: dict[str, Any]) -> list[str]:
     directory = Path(package["manifest_path"]).parent
     files = [
         path
@@ -108,10 +111,10 @@ def licence_texts(package):
                 if "Redistribution" in comment
             )
         texts.append(f"{name}:\n\n{text}")
-    return dict.fromkeys(text.replace("\r\n", "\n").strip("\n") for text in texts)
+    return list(dict.fromkeys(text.replace("\r\n", "\n").strip("\n") for text in texts))
 
 
-def standard_texts(package, licences):
+def standard_texts(package: dict[str, Any], licences: list[str]) -> list[str]:
     """Returns Rust's copies of the standard texts, for a crate published without a licence file."""
     files = [rust_documents() / f"licenses/{licence}.txt" for licence in licences]
     texts = [file.read_text(encoding="utf-8") for file in files if file.exists()]
@@ -120,7 +123,7 @@ def standard_texts(package, licences):
     return texts
 
 
-def write_system(directory, files):
+def write_system(directory: Path, files: list[str]) -> None:
     (directory / "system").mkdir(exist_ok=True)
     describe = debian_package if shutil.which("dpkg-query") and debian_owner("/bin/bash") else rpm_package
 
@@ -141,7 +144,7 @@ def write_system(directory, files):
                 shutil.copyfile(path, directory / "system/common-licenses" / path.name)
 
 
-def debian_package(file):
+def debian_package(file: str) -> tuple[str, str, list[Path]] | None:
     """Returns the name, source package and licence files of the package that owns the file."""
     owner = debian_owner(file)
     if not owner:
@@ -151,7 +154,7 @@ def debian_package(file):
     return name, source, [Path("/usr/share/doc", name, "copyright")]
 
 
-def debian_owner(file):
+def debian_owner(file: str) -> str | None:
     # dpkg knows some files only by their paths from before /bin and /lib were merged into /usr.
     path = os.path.realpath(file)
     search = ["dpkg-query", "--search", path, path.removeprefix("/usr")]
@@ -159,7 +162,7 @@ def debian_owner(file):
     return next((re.split(", |: ", line)[0] for line in lines if not line.startswith("diversion")), None)
 
 
-def rpm_package(file):
+def rpm_package(file: str) -> tuple[str, str, list[Path]] | None:
     """Like `debian_package`. Often only one of the packages built from a source has the licences."""
     query = ["rpm", "--query", "--queryformat=%{NAME} %{SOURCERPM}\n"]
     owner = subprocess.run([*query, "--file", file], capture_output=True, text=True, check=False)
@@ -175,7 +178,7 @@ def rpm_package(file):
     return (name, source, licences) if licences else None
 
 
-def main():
+def main() -> None:
     if len(sys.argv) < 4 or sys.argv[1] not in ("server", "system"):
         sys.exit(__doc__)
 

@@ -156,7 +156,7 @@ give_up() {
 }
 if [ -t 0 ] || [ -t 2 ]; then
     # Callers redirect their streams, so the prompt goes directly to the terminal.
-    printf 'Install %s with `%s`? [y/N] ' "${missing[*]}" "${root[*]/%/ }apt-get" >/dev/tty
+    printf 'Install %s with %s? [y/N] ' "${missing[*]}" "${root[*]/%/ }apt-get" >/dev/tty
     read -r answer </dev/tty && [[ $answer == [yY]* ]] || give_up
     "${root[@]}" true || give_up
 elif [ "$(id -u)" != 0 ]; then

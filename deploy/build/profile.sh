@@ -28,8 +28,34 @@ corral=$target/release/corral
 printf '%s\n' "[target.'cfg(unix)']" "rustflags = ['-Cprofile-use=$profile']" >"$target/use.toml"
 [ ! "$profile" -nt "$corral" ] || exit 0
 
-source tests/tools/bench/ensemble.sh
+directory=$(mktemp -d)
+servers=127.0.0.1:2181,127.0.0.1:2182,127.0.0.1:2183
+ensemble=
 export LLVM_PROFILE_FILE=$directory/counts/%p.profraw
+
+start_ensemble() {
+    : >"$directory/log"
+    "$corral" ensemble --dir "$directory/data" >"$directory/log" 2>&1 &
+    ensemble=$!
+    until grep -q 'connect string' "$directory/log"; do
+        # The ensemble exits if another process is using its ports.
+        kill -0 "$ensemble" 2>/dev/null || exit 1
+        sleep 0.2
+    done
+}
+
+end_ensemble() {
+    if [ -n "$ensemble" ] && kill -INT "$ensemble" 2>/dev/null; then wait "$ensemble" || true; fi
+    ensemble=
+}
+
+clean_up() {
+    # After a failure, the members' logs are the only evidence of its cause.
+    [ "$1" = 0 ] || tail -n 200 "$directory/log" "$directory"/data/*/corral.log >&2 || true
+    end_ensemble
+    rm -r "$directory"
+}
+trap 'clean_up $?' EXIT
 
 # Fails if a workload lost connections, because it then did not exercise the intended code.
 bench() {

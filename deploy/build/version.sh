@@ -15,6 +15,7 @@ export TZ=UTC GIT_OPTIONAL_LOCKS=0
 number=$(sed -n '/^\[workspace.package\]/,/^$/s/^version = "\(.*\)"/\1/p' Cargo.toml)
 tag=v$number
 # `git archive` substitutes the commit, its time and its tags here.
+# shellcheck disable=SC2016
 archived='$Format:%H %ct %D$'
 commit='' seconds=0 tagged_commit='' dirty='' follows_release=false
 

@@ -17,9 +17,9 @@ jars=(
 )
 install -D -m 644 -t $files/opt/zookeeper/lib "${jars[@]}"
 
-libraries=$(find $files/opt/java -name '*.so' -exec ldd {} + | sed -n 's|.* => \(/[^ ]*\) .*|\1|p' |
+mapfile -t libraries < <(find $files/opt/java -name '*.so' -exec ldd {} + | sed -n 's|.* => \(/[^ ]*\) .*|\1|p' |
     grep -v /opt/java/ | sort -u)
-for library in $libraries; do install -D "$library" "$files$library"; done
+for library in "${libraries[@]}"; do install -D "$library" "$files$library"; done
 ../build/notices.py system $files/usr/share/doc/corral/third-party "$(command -v jlink)" \
-    "${jars[@]}" $libraries
+    "${jars[@]}" "${libraries[@]}"
 chmod -R a+rX context

@@ -56,10 +56,10 @@ library() {
 gssapi=$("${CXX:-c++}" -print-file-name=libgssapi_krb5.so.2)
 gssapi=$(realpath "$(dirname "$gssapi")")/libgssapi_krb5.so.2
 # ldd fails for a static binary, which has no libraries.
-libraries=$(ldd "$binary" "$kerberos" "$gssapi" "$files"/bin/{bash,busybox,nc} 2>/dev/null |
+mapfile -t libraries < <(ldd "$binary" "$kerberos" "$gssapi" "$files"/bin/{bash,busybox,nc} 2>/dev/null |
     grep -v ':$' | grep -oE '/[^ ]+' | sort -u || true)
-libraries+=" $gssapi"
-for path in $libraries; do
+libraries+=("$gssapi")
+for path in "${libraries[@]}"; do
     library "$path"
     # Before 2.34, glibc resolves names with libraries that ldd does not list.
     case $path in
@@ -74,7 +74,8 @@ done
 install -D -m 644 -t "$files/usr/share/doc/corral" LICENSE
 notices=$files/usr/share/doc/corral/third-party
 deploy/build/notices.py server "$notices" "$binary"
-deploy/build/notices.py system "$notices" $(command -v bash busybox nc.openbsd) $libraries
+mapfile -t programs < <(command -v bash busybox nc.openbsd)
+deploy/build/notices.py system "$notices" "${programs[@]}" "${libraries[@]}"
 
 echo "hosts: files dns" > "$files/etc/nsswitch.conf"
 printf '%s\n' "root:x:0:0:root:/:" "corral:x:$user:$user:corral:/data:" > "$files/etc/passwd"

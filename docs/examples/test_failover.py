@@ -30,7 +30,7 @@ class Worker:
 
     def registered_session(self) -> int | None:
         stat = self.client.retry(self.client.exists, "/worker")
-        return stat and stat.ephemeralOwner
+        return int(stat.ephemeralOwner) if stat else None
 
 
 def corral(*arguments: str) -> bool:

@@ -9,7 +9,7 @@
 set -euo pipefail
 
 name=authority-$2
-password=store-secret
+password='store-secret'
 rsa=(-newkey rsa:2048)
 ec() { echo "-newkey ec -pkeyopt ec_paramgen_curve:$1"; }
 read -ra p256 <<<"$(ec P-256)"
@@ -41,7 +41,7 @@ pkcs12() { openssl pkcs12 -export -inkey own.key -in own.crt -passout pass:$pass
 
 # As in ZooKeeper's guide, the certificate is self-signed and in the trust store itself.
 keytool_store() { # keytool_store FILE TYPE OPTIONS...
-    local store=(-keystore "$1" -storetype "$2" -storepass $password -keypass $password -alias own)
+    local store=(-keystore "$1" -storetype "$2" -storepass "$password" -keypass "$password" -alias own)
     keytool -genkeypair -dname "CN=localhost,O=$name" "${store[@]}" "${@:3}"
     keytool -importkeystore -srckeystore "$1" -srcstorepass $password -destkeystore copy.p12 \
         -deststoretype PKCS12 -deststorepass $password

@@ -12,7 +12,7 @@ trap 'rm -rf "$work"' EXIT
 
 # The tests wait for their servers with `srvr`. The packaged client cannot parse the date format and
 # the fractional average latency that ZooKeeper 3.9.5 prints there, so patch a copy to accept both.
-cp -rL /usr/share/gocode/src/github.com/samuel/go-zookeeper/zk "$work/zk"
+cp -RL /usr/share/gocode/src/github.com/samuel/go-zookeeper/zk "$work/zk"
 sed -i -e 's|\\d\\d/\\d\\d/\\d\\d\\d\\d|[0-9/-]{10}|' \
     -e 's|max: (\\d+)/(\\d+)|&[.0-9]*|' \
     -e '/buildTime, err :=/a if err != nil { buildTime, err = time.Parse("2006-01-02 15:04 MST", match[1]) }' \
@@ -27,9 +27,9 @@ sed -i '/zk2.Get("\/gozk-test")/i zk2.Sync("/gozk-test")' "$work/zk/cluster_test
 mkdir -p "$work"/{zookeeper,corral,contrib/fatjar}
 touch "$work/contrib/fatjar/zookeeper-0-fatjar.jar"
 export JVMFLAGS='-Dzookeeper.4lw.commands.whitelist=* -Dzookeeper.admin.enableServer=false'
-printf '#!/bin/bash\nexec %q -XX:TieredStopAtLevel=1 $JVMFLAGS -cp %q %s "$4"\n' \
+printf "#!/bin/bash\nexec %q -XX:TieredStopAtLevel=1 \$JVMFLAGS -cp %q %s \"\$4\"\n" \
     "$(command -v java)" "$jars/*:/usr/share/java/commons-io.jar" org.apache.zookeeper.server.quorum.QuorumPeerMain >"$work/zookeeper/java"
-printf '#!/bin/bash\nexec %q serve "$4"\n' "$corral" >"$work/corral/java"
+printf "#!/bin/bash\nexec %q serve \"\$4\"\n" "$corral" >"$work/corral/java"
 chmod +x "$work"/*/java
 
 # Runs one test, and prints its result. Each test gets its own network namespace, because it picks
