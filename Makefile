@@ -110,7 +110,7 @@ test-rest: server ## run only what test-all adds to test (ONLY=kerberos)
 	@$(if $(ONLY),,$(TESTS) --test members --run-ignored only --test-threads 3)
 	@$(if $(ONLY),,cargo test --locked --doc --quiet)
 
-REST = $(addprefix --test ,checkers containers full_disk scenarios simulated third_party upgrade)
+REST = $(addprefix --test ,checkers containers full_disk scenarios simulated suite third_party upgrade)
 
 test-full-size: ## run `make test` with the sizes of production, and with more seeds
 	@CORRAL_FULL_SIZE=1 NEXTEST_TEST_THREADS=3 $(MAKE) test

@@ -23,6 +23,7 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::replay::{CatchUp, recipient, step};
+use crate::scaled;
 
 /// A history that spans several of its 64-change chunks, but less than the workload produces.
 const HISTORY_LIMITS: HistoryLimits =
@@ -30,7 +31,7 @@ const HISTORY_LIMITS: HistoryLimits =
 
 #[test]
 fn catch_up_returns_exactly_the_missed_events() {
-    for seed in 0..20 {
+    for seed in 0..scaled(20) {
         let mut workload = RandomWorkload::new(seed);
         for step in 0..3_000 {
             workload.write();
@@ -140,7 +141,7 @@ fn replay_invents_nothing_and_ends_with_the_last_event_of_each_znode() {
     let mut whole = 0;
     let mut lossy = 0;
     let mut inferred_deletions = 0;
-    for seed in 0..3_000 {
+    for seed in 0..scaled(3_000) {
         let mut workload = RandomWorkload::new(seed);
         workload.machine.set_history_limits(HistoryLimits { changes: 8 << (seed % 4), ..HISTORY_LIMITS });
         for to in (1..).map_while(FeatureLevel::from_number) {
@@ -205,7 +206,10 @@ fn replay_invents_nothing_and_ends_with_the_last_event_of_each_znode() {
         inferred_deletions +=
             events.iter().filter(|event| event.zxid.is_none() && event.kind == EventKind::Deleted).count();
     }
-    assert!(whole > 300 && lossy > 300 && inferred_deletions > 100, "{whole} {lossy} {inferred_deletions}");
+    assert!(
+        whole.min(lossy) > scaled(300) && inferred_deletions > scaled(100),
+        "{whole} {lossy} {inferred_deletions}"
+    );
 }
 
 /// The history covers the list's zxid in some seeds, and the watch is replicated in some.
@@ -213,7 +217,7 @@ fn replay_invents_nothing_and_ends_with_the_last_event_of_each_znode() {
 fn list_with_a_stale_zxid_invents_nothing_and_loses_no_more_than_zookeeper() {
     let mut fired = 0;
     let mut waiting = 0;
-    for seed in 0..4_000 {
+    for seed in 0..scaled(4_000) {
         let mut workload = RandomWorkload::new(seed);
         workload.machine.set_history_limits(HistoryLimits { changes: 4 << (seed % 8), ..HISTORY_LIMITS });
         (0..100).for_each(|_| workload.write());
@@ -248,7 +252,7 @@ fn list_with_a_stale_zxid_invents_nothing_and_loses_no_more_than_zookeeper() {
         assert!(is_true, "seed {seed}: {event:?} is invented");
         fired += 1;
     }
-    assert!(fired > 500 && waiting > 500, "too little variety: {fired} fired, {waiting} waiting");
+    assert!(fired.min(waiting) > scaled(500), "too little variety: {fired} fired, {waiting} waiting");
 }
 
 fn create(path: Text, acl: Acl) -> Write {

@@ -21,6 +21,8 @@ use proto::{
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
+use crate::scaled;
+
 /// Fewer changes than happen between two restores, so that the history drops some.
 const HISTORY_LIMITS: HistoryLimits = HistoryLimits { changes: 20, bytes: 2_000, deletions_bytes: u64::MAX };
 
@@ -34,17 +36,18 @@ const FIRST_KEEPER_SEED: u64 = 60;
 
 #[test]
 fn members_agree_after_any_restore() {
-    let runs: Vec<RunResult> = (0..FIRST_KEEPER_SEED + 30).map(run).collect();
+    let runs: Vec<RunResult> =
+        (0..scaled(60)).chain((FIRST_KEEPER_SEED..).take(scaled(30) as usize)).map(run).collect();
     assert!(
-        runs.iter().map(|run| run.znodes_expired).sum::<usize>() > 40,
+        runs.iter().map(|run| run.znodes_expired).sum::<usize>() > scaled(40) as usize,
         "too few znodes expired: {runs:?}"
     );
     assert!(
-        runs.iter().map(|run| run.over_quota).sum::<usize>() > 40,
+        runs.iter().map(|run| run.over_quota).sum::<usize>() > scaled(40) as usize,
         "too few writes exceeded a quota: {runs:?}"
     );
     assert!(
-        runs.iter().map(|run| run.memory_full).sum::<usize>() > 400,
+        runs.iter().map(|run| run.memory_full).sum::<usize>() > scaled(400) as usize,
         "too few writes hit the memory limit: {runs:?}"
     );
     let tombstones_max = runs.iter().map(|run| run.tombstones_max).max();

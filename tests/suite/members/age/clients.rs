@@ -71,6 +71,7 @@ fn send_and_pause(client: Connection, bytes: &[u8]) -> TcpStream {
 
 /// Each writer completes one write per fsync, so its pings would wait for minutes.
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn fast_writers_take_no_memory_and_keep_their_sessions() {
     let options = chart_members(1).with_config_line("globalOutstandingLimit=10");
     let mut fixture = Fixture::with(&options.with_sync_delay(Duration::from_millis(20)));

@@ -91,6 +91,7 @@ fn snapshots_take_no_second_history() {
 }
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn leader_reads_no_snapshot_until_an_absent_member_returns() {
     let (mut ensemble, leader, follower) = members_with_a_short_log();
     ensemble.kill(follower);

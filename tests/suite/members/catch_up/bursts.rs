@@ -35,6 +35,7 @@ fn events_before_reply(connection: &mut Connection) -> usize {
 }
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn watchers_of_a_follower_get_all_events_of_a_burst_and_of_the_end_of_a_large_session() {
     let count = harness::size(100, 1_000);
     let options = EnsembleOptions::corral(3);

@@ -77,6 +77,7 @@ fn live_events_wait_behind_a_long_catch_up() {
 }
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn returning_watchers_take_no_memory_for_their_events() {
     let (ensemble, mut clients) = start_with_absent(100);
     churn(&ensemble, "/busy", 200);

@@ -167,6 +167,7 @@ fn restore_at_random(seed: u64) -> Vec<&'static str> {
 }
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn random_restores_and_clones_leave_one_tree() {
     let runs = std::env::var("CORRAL_RESTORES").map_or(harness::size(1, 3), |runs| runs.parse().unwrap());
     let first = test_seed();

@@ -54,6 +54,7 @@ fn large_value_is_written_once_to_the_log_and_once_to_the_state() {
 
 /// Every tenth value survives, so hardly any blob file contains only garbage.
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn space_of_overwritten_values_returns_and_the_others_survive() {
     let (mut ensemble, mut client) = start();
 

@@ -89,6 +89,7 @@ fn mistyped_path_is_not_said_to_have_had_no_event() {
 }
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn many_watchers_fit_a_screen_and_their_pages_have_no_gap() {
     let ensemble = start(3, &["maxClientCnxns=0"]);
     let (mut once, used_up, _) = open(&ensemble, 1, 600_000);

@@ -31,6 +31,7 @@ fn large_write_gets_its_turn_beside_a_client_that_has_written_alone() {
 }
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn small_write_overtakes_large_ones_which_all_succeed_in_their_order() {
     const WRITERS: usize = 100;
     let ensemble = start(1, "maxClientCnxns=0");

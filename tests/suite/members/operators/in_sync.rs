@@ -29,6 +29,7 @@ fn only_a_silent_voter_blocks_a_rolling_restart() {
 }
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn slow_disk_in_the_only_quorum_leaves_its_members_ready() {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_disk_faults().with_slow_elections());
     ensemble.wait_until_recovered();

@@ -128,6 +128,7 @@ fn five_members_become_three_by_way_of_observers() {
 }
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn edited_lines_change_the_members_without_a_restart_if_they_are_reloaded() {
     let options = EnsembleOptions::members(5).with_config_line("standaloneEnabled=false");
     let mut ensemble = Ensemble::prepare(&options.with_config_line("corral.reloadServerLines=true"));
@@ -361,6 +362,7 @@ fn observer_needs_a_line_in_its_own_file_only() {
 }
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn tls_admits_new_members_and_a_leader_that_joined_during_an_absence() {
     let certificates = Certificates::new();
     let lines = certificates.quorum_lines(&certificates.file("server.pem")) + "sslQuorum=true";

@@ -62,6 +62,7 @@ fn one_forbidden_write_refuses_the_whole_overwrite() {
 }
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn load_killed_at_each_of_fifty_writes_shows_no_secret_and_ends_with_the_same_tree() {
     // The small limit makes many batches.
     let ensemble = start(1, "jute.maxbuffer=2000");

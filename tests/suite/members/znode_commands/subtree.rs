@@ -18,6 +18,7 @@ use super::{
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/data/fixtures");
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn deleted_subtree_returns_from_a_backup_whoever_loads_it() {
     let ensemble = start(1, "extendedTypesEnabled=true");
     let mut client = open_as_super(&ensemble, 1);

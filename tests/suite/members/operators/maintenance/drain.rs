@@ -24,6 +24,7 @@ fn health(ensemble: &Ensemble, id: usize, option: Option<&str>) -> (bool, String
 }
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn drained_leader_loses_no_write_session_or_event() {
     let ensemble = Ensemble::start(&options());
     let drained = ensemble.wait_for_leader();

@@ -7,6 +7,7 @@ use super::{expect, options};
 use crate::watched_load::under_load;
 
 #[test]
+#[ignore = "a load test: run `make test-integration`"]
 fn leader_moves_through_any_member_and_no_client_is_disconnected() {
     let ensemble = Ensemble::start(&options());
     let records = under_load(&ensemble.addresses(), |load| {
