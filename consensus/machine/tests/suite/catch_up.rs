@@ -207,7 +207,7 @@ fn replay_invents_nothing_and_ends_with_the_last_event_of_each_znode() {
             events.iter().filter(|event| event.zxid.is_none() && event.kind == EventKind::Deleted).count();
     }
     assert!(
-        whole.min(lossy) > scaled(300) && inferred_deletions > scaled(100),
+        whole.min(lossy) > scaled(300) && inferred_deletions > scaled(100) as usize,
         "{whole} {lossy} {inferred_deletions}"
     );
 }
