@@ -26,7 +26,7 @@ CARGO_TEST = RUST_TEST_THREADS=$${RUST_TEST_THREADS:-8} cargo test --locked --no
 HAS_NEXTEST = $(shell PATH="$(PATH)" command -v cargo-nextest)
 TESTS = $(if $(HAS_NEXTEST),$(NEXTEST) --no-tests warn,$(UNDER_TEST) $(CARGO_TEST))
 TIMERS = $(if $(CORRAL_FULL_SIZE),,CORRAL_SLOW_TIMERS=1)
-# The quick build leaves out what only long tests need: optimized replication, and jemalloc.
+# The quick build leaves out what only long tests need: optimized crates of our own, and jemalloc.
 QUICK = $(if $(CORRAL_FULL_SIZE),,--config .cargo/quick.toml --no-default-features)
 # The test programs for the Rust client libraries are no part of the workspace.
 RUST_CLIENTS = --manifest-path tests/external/clients/faults/rust/Cargo.toml
