@@ -24,6 +24,7 @@ fn find_in_log(ensemble: &Ensemble, id: usize, text: &str) -> (PathBuf, usize) {
 }
 
 #[test]
+#[ignore = "a long procedure: run `make test-integration`"]
 fn damaged_log_is_moved_away_without_a_quorum_and_no_write_is_lost() {
     let mut ensemble = start(&options(3));
     create(&ensemble, 1, "/damaged");
@@ -44,6 +45,7 @@ fn damaged_log_is_moved_away_without_a_quorum_and_no_write_is_lost() {
 }
 
 #[test]
+#[ignore = "a long procedure: run `make test-integration`"]
 fn single_server_keeps_its_writes_if_a_missing_segment_is_put_back() {
     let mut server = start(&options(1));
     server.kill(1);
@@ -59,6 +61,7 @@ fn single_server_keeps_its_writes_if_a_missing_segment_is_put_back() {
 }
 
 #[test]
+#[ignore = "a long procedure: run `make test-integration`"]
 fn member_without_its_state_is_recovered_from_the_others() {
     // The log must be too short to rebuild the state.
     let mut ensemble = start(&options(3).with_config_line("snapCount=10\ncorral.logKeep=1"));
@@ -75,6 +78,7 @@ fn member_without_its_state_is_recovered_from_the_others() {
 }
 
 #[test]
+#[ignore = "a long procedure: run `make test-integration`"]
 fn member_resyncs_after_a_log_that_does_not_belong_to_its_state_is_moved_away() {
     let mut ensemble = start(&options(3));
     ensemble.stop(3);
@@ -95,6 +99,7 @@ fn member_resyncs_after_a_log_that_does_not_belong_to_its_state_is_moved_away() 
 }
 
 #[test]
+#[ignore = "a long procedure: run `make test-integration`"]
 fn member_whose_log_and_state_have_diverged_is_recovered_from_the_others() {
     let mut ensemble = start(&options(3));
     ensemble.stop_all();
@@ -121,6 +126,7 @@ fn member_whose_log_and_state_have_diverged_is_recovered_from_the_others() {
 }
 
 #[test]
+#[ignore = "a long procedure: run `make test-integration`"]
 fn member_returns_to_its_ensemble_once_its_server_lines_are_restored() {
     let mut ensemble = start(&options(3));
     ensemble.stop(3);
@@ -135,6 +141,7 @@ fn member_returns_to_its_ensemble_once_its_server_lines_are_restored() {
 }
 
 #[test]
+#[ignore = "a long procedure: run `make test-integration`"]
 fn members_with_swapped_logs_start_once_each_has_its_own() {
     let mut ensemble = start(&options(3));
     ensemble.kill_all();

@@ -33,6 +33,7 @@ fn lose_all_logs(ensemble: &mut Ensemble) {
 }
 
 #[test]
+#[ignore = "a long procedure: run `make test-integration`"]
 fn member_with_the_newest_data_begins_a_new_ensemble_after_a_majority_is_lost() {
     let mut ensemble = start(&options(3));
     ensemble.kill_all();
@@ -50,6 +51,7 @@ fn member_with_the_newest_data_begins_a_new_ensemble_after_a_majority_is_lost() 
 }
 
 #[test]
+#[ignore = "a long procedure: run `make test-integration`"]
 fn backup_is_restored_after_all_logs_are_lost() {
     let mut ensemble = start(&options(3));
     let backup = ensemble.directory(1).join("backup").display().to_string();
@@ -65,6 +67,7 @@ fn backup_is_restored_after_all_logs_are_lost() {
 }
 
 #[test]
+#[ignore = "a long procedure: run `make test-integration`"]
 fn ensemble_begins_empty_after_all_logs_are_lost_and_the_rest_is_moved_away() {
     let mut ensemble = start(&options(3));
     lose_all_logs(&mut ensemble);
@@ -79,6 +82,7 @@ fn ensemble_begins_empty_after_all_logs_are_lost_and_the_rest_is_moved_away() {
 }
 
 #[test]
+#[ignore = "a long procedure: run `make test-integration`"]
 fn outdated_log_resyncs_once_all_voters_are_started() {
     let mut ensemble = start(&options(3));
     stop_and_save(&mut ensemble, "old");
@@ -102,6 +106,7 @@ fn outdated_log_resyncs_once_all_voters_are_started() {
 }
 
 #[test]
+#[ignore = "a long procedure: run `make test-integration`"]
 fn voter_with_the_only_copy_of_a_write_is_elected_if_it_keeps_running() {
     let mut ensemble = start(&options(3));
     stop_and_save(&mut ensemble, "old");
@@ -123,6 +128,7 @@ fn voter_with_the_only_copy_of_a_write_is_elected_if_it_keeps_running() {
 }
 
 #[test]
+#[ignore = "a long procedure: run `make test-integration`"]
 fn forced_ensemble_keeps_the_chosen_one_of_two_diverged_logs() {
     // Members 1 and 2 are restored, and continue without a write that member 3 has.
     let mut ensemble = start(&options(3));
@@ -150,6 +156,7 @@ fn forced_ensemble_keeps_the_chosen_one_of_two_diverged_logs() {
 }
 
 #[test]
+#[ignore = "a long procedure: run `make test-integration`"]
 fn member_with_the_data_of_another_ensemble_joins_once_that_data_is_moved_away() {
     let mut ensemble = start(&options(3));
     let mut other = Ensemble::start(&options(3));
@@ -172,6 +179,7 @@ fn member_with_the_data_of_another_ensemble_joins_once_that_data_is_moved_away()
 }
 
 #[test]
+#[ignore = "a long procedure: run `make test-integration`"]
 fn forced_ensemble_keeps_its_writes_if_a_returned_member_is_stopped() {
     let mut ensemble = start(&options(3));
     ensemble.stop_all();
@@ -192,6 +200,7 @@ fn forced_ensemble_keeps_its_writes_if_a_returned_member_is_stopped() {
 }
 
 #[test]
+#[ignore = "a long procedure: run `make test-integration`"]
 fn former_single_server_does_not_displace_voters_that_start_with_their_own_data() {
     // Member 3 runs once without its volume and its server lines.
     let mut ensemble = start(&options(3));

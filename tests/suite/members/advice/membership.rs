@@ -23,6 +23,7 @@ fn remove_running_member(advice: &str) -> Ensemble {
 }
 
 #[test]
+#[ignore = "a long procedure: run `make test-integration`"]
 fn removed_member_is_stopped_and_the_others_tolerate_another_failure() {
     let mut ensemble = remove_running_member("Stop a removed member");
 
@@ -34,6 +35,7 @@ fn removed_member_is_stopped_and_the_others_tolerate_another_failure() {
 }
 
 #[test]
+#[ignore = "a long procedure: run `make test-integration`"]
 fn removed_member_is_added_again() {
     let mut ensemble = remove_running_member("add it again");
     create(&ensemble, 1, "/missed");
@@ -48,6 +50,7 @@ fn removed_member_is_added_again() {
 }
 
 #[test]
+#[ignore = "a long procedure: run `make test-integration`"]
 fn new_member_joins_once_the_other_files_list_it() {
     let mut ensemble = Ensemble::prepare(&options(4));
     (1..=3).for_each(|id| start_with(&mut ensemble, id, &[1, 2, 3]));
@@ -62,6 +65,7 @@ fn new_member_joins_once_the_other_files_list_it() {
 }
 
 #[test]
+#[ignore = "a long procedure: run `make test-integration`"]
 fn observer_joins_once_its_address_in_the_other_files_is_corrected() {
     let [right, wrong] = ["server.3=127.0.0.1:", "server.3=127.0.0.2:"];
     let mut ensemble = Ensemble::prepare(&options(3));
