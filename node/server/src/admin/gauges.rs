@@ -45,21 +45,20 @@ pub(super) fn zookeeper_gauges(report: &Report<'_>) -> Vec<Gauge> {
         |name: &'static str, value: GaugeValue, help: &'static str| gauges.push(Gauge { name, help, value });
     let Latency { min, average, max } = report.latency;
     let stats = &report.state_stats;
-    let host = &report.host;
 
     put("avg_latency", GaugeValue::Float(average), "Mean request latency in milliseconds");
     put("max_latency", integer(max), "Largest request latency in milliseconds");
     put("min_latency", integer(min), "Smallest request latency in milliseconds");
     put("packets_received", integer(report.packets_received), "Packets received from clients");
     put("packets_sent", integer(report.packets_sent), "Packets sent to clients");
-    put("num_alive_connections", count(report.connections.len()), "Client connections");
+    put("num_alive_connections", count(report.connection_count), "Client connections");
     put("outstanding_requests", integer(report.outstanding), "Requests that are received but not answered");
     put("znode_count", count(report.znode_count()), "Znodes, with the root counted twice");
     put("watch_count", count(report.watches), "Watches of the clients of this member");
     put("ephemerals_count", count(stats.ephemerals), "Ephemeral znodes");
     put("approximate_data_size", integer(stats.data_bytes), "Bytes of paths and data");
-    put("open_file_descriptor_count", integer(host.open_files), "Open files and sockets");
-    put("max_file_descriptor_count", integer(host.max_files), "Limit of open files and sockets");
+    put("open_file_descriptor_count", integer(report.files.count), "Open files and sockets");
+    put("max_file_descriptor_count", integer(report.files.max), "Limit of open files and sockets");
     put("uptime", millis(report.uptime), "Milliseconds since the process started");
     put("global_sessions", count(stats.sessions), "Replicated sessions of the ensemble");
     put("local_sessions", count(report.local_sessions), "Local read-only sessions of this member");
@@ -163,12 +162,15 @@ pub(super) fn corral_gauges(report: &Report<'_>) -> Vec<Gauge> {
 /// The gauges that only Prometheus receives.
 pub(super) fn prometheus_gauges(report: &Report<'_>) -> Vec<Gauge> {
     let state = &report.state_stats;
-    let host = &report.host;
     let gauge = |name, value, help| Gauge { name, help, value };
     vec![
-        gauge("process_open_fds", integer(host.open_files), "Open files and sockets"),
-        gauge("process_max_fds", integer(host.max_files), "Limit of open files and sockets"),
-        gauge("process_resident_memory_bytes", integer(host.memory_bytes), "Resident memory of the process"),
+        gauge("process_open_fds", integer(report.files.count), "Open files and sockets"),
+        gauge("process_max_fds", integer(report.files.max), "Limit of open files and sockets"),
+        gauge(
+            "process_resident_memory_bytes",
+            integer(report.host.memory_bytes),
+            "Resident memory of the process",
+        ),
         gauge(
             "corral_known_watches",
             count(state.watches),

@@ -13,14 +13,6 @@ const DIRECTORY_DEPTH_MAX: usize = 4;
 /// determined are zero or empty, so that they never fail the request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct HostStats {
-    /// Bytes of the state on disk.
-    pub(crate) data_bytes: u64,
-    /// Bytes of the log on disk.
-    pub(crate) log_bytes: u64,
-    /// Files and sockets that the process holds open.
-    pub(crate) open_files: u64,
-    /// Limit of open files and sockets.
-    pub(crate) max_files: u64,
     /// Host name.
     pub(crate) host_name: String,
     /// Name of the operating system.
@@ -46,19 +38,14 @@ pub(crate) struct HostStats {
 }
 
 impl HostStats {
-    /// Collects the data. Reads a few small files and lists the data directories, which takes some
-    /// tens of microseconds.
-    pub(crate) fn collect(config: &Config) -> Self {
+    /// Collects the data, from a few small files.
+    pub(crate) fn collect() -> Self {
         let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
         let system = uname();
         let memory = sysinfo();
         let unit = u64::from(memory.mem_unit);
 
         Self {
-            data_bytes: directory_bytes(&config.consensus.data_dir, DIRECTORY_DEPTH_MAX),
-            log_bytes: directory_bytes(&config.consensus.log_dir, DIRECTORY_DEPTH_MAX),
-            open_files: std::fs::read_dir("/proc/self/fd").map_or(0, |files| files.count() as u64),
-            max_files: getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX),
             host_name: system.nodename().to_string_lossy().into_owned(),
             os_name: system.sysname().to_string_lossy().into_owned(),
             os_arch: java_arch(&system.machine().to_string_lossy()).to_owned(),
@@ -76,6 +63,44 @@ impl HostStats {
             memory_bytes: process::resident_bytes(),
             memory_free_bytes: memory.freeram.saturating_mul(unit),
             memory_max_bytes: memory.totalram.saturating_mul(unit),
+        }
+    }
+}
+
+/// The files and sockets that the process holds open.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct OpenFiles {
+    /// Their number.
+    pub(crate) count: u64,
+    /// The limit of that number.
+    pub(crate) max: u64,
+}
+
+impl OpenFiles {
+    /// Counts them.
+    pub(crate) fn collect() -> Self {
+        Self {
+            count: std::fs::read_dir("/proc/self/fd").map_or(0, |files| files.count() as u64),
+            max: getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX),
+        }
+    }
+}
+
+/// The size of the member's directories.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DirectorySizes {
+    /// Bytes of the state on disk.
+    pub(crate) data_bytes: u64,
+    /// Bytes of the log on disk.
+    pub(crate) log_bytes: u64,
+}
+
+impl DirectorySizes {
+    /// Lists both directories.
+    pub(crate) fn collect(config: &Config) -> Self {
+        Self {
+            data_bytes: directory_bytes(&config.consensus.data_dir, DIRECTORY_DEPTH_MAX),
+            log_bytes: directory_bytes(&config.consensus.log_dir, DIRECTORY_DEPTH_MAX),
         }
     }
 }

@@ -7,7 +7,7 @@ use proto::Zxid;
 use serde_json::{Map, Value, json};
 
 use super::gauges;
-use super::monitor::all_metrics;
+use super::monitor::visit_metrics;
 use super::report::{Report, last_min_max};
 
 pub(super) fn configuration(config: &Config) -> Value {
@@ -50,13 +50,13 @@ pub(super) fn monitor(report: &Report<'_>) -> Value {
     body.insert("server_state".to_owned(), Value::from(report.mode()));
     body.extend(report.peer_state().map(|state| ("peer_state".to_owned(), Value::from(state))));
 
-    for (name, value) in all_metrics(report) {
+    visit_metrics(report, &mut |name, value| {
         let value = match value {
             gauges::GaugeValue::Integer(whole) => Value::from(whole),
             gauges::GaugeValue::Float(float) => Value::from(float),
         };
-        body.insert(name, value);
-    }
+        body.insert(name.concat(), value);
+    });
     Value::Object(body)
 }
 
@@ -82,10 +82,10 @@ pub(super) fn server_stats(report: &Report<'_>) -> Value {
             "max_latency": report.latency.max,
             "outstanding_requests": report.outstanding,
             "last_processed_zxid": report.zxid.get(),
-            "data_dir_size": report.host.data_bytes,
-            "log_dir_size": report.host.log_bytes,
+            "data_dir_size": report.directories.data_bytes,
+            "log_dir_size": report.directories.log_bytes,
             "server_state": report.mode(),
-            "num_alive_client_connections": report.connections.len(),
+            "num_alive_client_connections": report.connection_count,
             "auth_failed_count": level("auth_failed_count"),
             "non_mtlsremote_conn_count": level("non_mtls_remote_conn_count"),
             "non_mtlslocal_conn_count": level("non_mtls_local_conn_count"),

@@ -12,57 +12,54 @@
 //! See `proto/protocol.md`, "Kinds and naming".
 use node_telemetry::metrics::{Detail, Distribution, Quantiles, Sample, Unit, Value};
 
-use super::gauges::{Gauge, GaugeValue, corral_gauges, integer, zookeeper_gauges};
+use super::gauges::{GaugeValue, corral_gauges, integer, zookeeper_gauges};
 use super::report::Report;
 
-/// All metrics by name: first ZooKeeper's gauges, counters and summaries, then Corral's own.
-pub(super) fn all_metrics(report: &Report<'_>) -> Vec<(String, GaugeValue)> {
-    let mut all = Vec::new();
-    let named = |Gauge { name, value, .. }| (name.to_owned(), value);
+/// Receives one metric. Its name comes in parts, which spares hundreds of allocations.
+type Put<'a> = dyn FnMut(&[&str], GaugeValue) + 'a;
 
-    all.extend(zookeeper_gauges(report).into_iter().map(named));
-    report.samples.iter().for_each(|sample| put_sample(&mut all, sample));
+/// Visits all metrics: first ZooKeeper's gauges, counters and summaries, then Corral's own.
+pub(super) fn visit_metrics(report: &Report<'_>, put: &mut Put<'_>) {
+    zookeeper_gauges(report).into_iter().for_each(|gauge| put(&[gauge.name], gauge.value));
+    report.samples.iter().for_each(|sample| put_sample(put, sample));
 
     // With the Prometheus provider, ZooKeeper reports only the Prometheus names. Corral reports
     // both sets, because its monitors may read the others.
     if report.config.metrics.is_some() {
-        all.extend(report.samples.iter().flat_map(with_prometheus_names));
+        report.samples.iter().flat_map(with_prometheus_names).for_each(|(name, value)| put(&[&name], value));
     }
 
-    all.extend(corral_gauges(report).into_iter().map(named));
+    corral_gauges(report).into_iter().for_each(|gauge| put(&[gauge.name], gauge.value));
     // Skip keyed metrics: in ZooKeeper's format their names would begin with the key instead of
     // `corral_`.
     let corral_samples =
         report.corral_samples.iter().filter(|sample| !matches!(sample.value, Value::KeyedLevel(_)));
-    corral_samples.for_each(|sample| put_sample(&mut all, sample));
-    all
+    corral_samples.for_each(|sample| put_sample(put, sample));
 }
 
-fn put_sample(all: &mut Vec<(String, GaugeValue)>, sample: &Sample) {
+fn put_sample(put: &mut Put<'_>, sample: &Sample) {
     let name = sample.name;
     match &sample.value {
-        Value::Count(count) => all.push((name.to_owned(), integer(*count))),
+        Value::Count(count) => put(&[name], integer(*count)),
         Value::LabelledCount { counts, .. } => {
-            all.push((name.to_owned(), integer(counts.iter().map(|(_, count)| count).sum())));
+            put(&[name], integer(counts.iter().map(|(_, count)| count).sum()));
         }
         Value::KeyedCount(counts) => {
-            all.extend(counts.iter().map(|(key, count)| (format!("{key}_{name}"), integer(*count))));
+            counts.iter().for_each(|(key, count)| put(&[key, "_", name], integer(*count)));
         }
-        Value::Level(level) => all.push((name.to_owned(), GaugeValue::Integer(*level))),
+        Value::Level(level) => put(&[name], GaugeValue::Integer(*level)),
         Value::KeyedLevel(levels) => {
-            all.extend(
-                levels.iter().map(|(key, level)| (format!("{key}_{name}"), GaugeValue::Integer(*level))),
-            );
+            levels.iter().for_each(|(key, level)| put(&[key, "_", name], GaugeValue::Integer(*level)));
         }
         Value::Summary { unit, detail, distribution: (distribution, quantiles) } => {
-            put_distribution(all, name, *unit, distribution);
+            put_distribution(put, name, *unit, distribution);
             if *detail == Detail::Advanced {
-                put_quantiles(all, name, *unit, quantiles);
+                put_quantiles(put, name, *unit, quantiles);
             }
         }
         Value::KeyedSummary { unit, distributions } => {
             for (key, distribution) in distributions {
-                put_distribution(all, &format!("{key}_{name}"), *unit, distribution);
+                put_distribution(put, &format!("{key}_{name}"), *unit, distribution);
             }
         }
     }
@@ -112,26 +109,20 @@ pub(super) fn key_label(key: &str) -> String {
     format!("{{key=\"{escaped}\"}}")
 }
 
-fn put_distribution(
-    all: &mut Vec<(String, GaugeValue)>,
-    name: &str,
-    unit: Unit,
-    distribution: &Distribution,
-) {
+fn put_distribution(put: &mut Put<'_>, name: &str, unit: Unit, distribution: &Distribution) {
     let divisor = divisor(unit);
     #[expect(clippy::cast_precision_loss, reason = "the divisor is 1 or 1,000")]
-    all.push((format!("avg_{name}"), GaugeValue::Float(distribution.mean() / divisor as f64)));
-    for (prefix, amount) in [("min", distribution.min_or_zero()), ("max", distribution.max)] {
-        all.push((format!("{prefix}_{name}"), integer(amount / divisor)));
-    }
-    all.push((format!("cnt_{name}"), integer(distribution.count)));
-    all.push((format!("sum_{name}"), integer(distribution.sum / divisor)));
+    put(&["avg_", name], GaugeValue::Float(distribution.mean() / divisor as f64));
+    put(&["min_", name], integer(distribution.min_or_zero() / divisor));
+    put(&["max_", name], integer(distribution.max / divisor));
+    put(&["cnt_", name], integer(distribution.count));
+    put(&["sum_", name], integer(distribution.sum / divisor));
 }
 
-fn put_quantiles(all: &mut Vec<(String, GaugeValue)>, name: &str, unit: Unit, quantiles: &Quantiles) {
+fn put_quantiles(put: &mut Put<'_>, name: &str, unit: Unit, quantiles: &Quantiles) {
     let Quantiles { p50, p90: _, p95, p99, p999 } = *quantiles;
-    for (prefix, amount) in [("p50", p50), ("p95", p95), ("p99", p99), ("p999", p999)] {
-        all.push((format!("{prefix}_{name}"), integer(amount / divisor(unit))));
+    for (prefix, amount) in [("p50_", p50), ("p95_", p95), ("p99_", p99), ("p999_", p999)] {
+        put(&[prefix, name], integer(amount / divisor(unit)));
     }
 }
 

@@ -55,7 +55,7 @@ fn write_metrics(out: &mut Formatter<'_>, report: &Report<'_>) -> fmt::Result {
     for gauge in zookeeper_gauges(report) {
         write_gauge(out, gauge)?;
     }
-    for sample in &report.samples {
+    for sample in &*report.samples {
         write_sample(out, sample, zookeeper_suffix)?;
     }
 
@@ -65,7 +65,7 @@ fn write_metrics(out: &mut Formatter<'_>, report: &Report<'_>) -> fmt::Result {
     write_sample(out, &near_limits(report), corral_suffix)?;
     let cpu = [(String::new(), report.host.cpu_seconds)];
     write_counter(out, "process_cpu_seconds", "CPU time of the process in seconds", corral_suffix, cpu)?;
-    for sample in &report.corral_samples {
+    for sample in &*report.corral_samples {
         write_sample(out, sample, corral_suffix)?;
     }
 

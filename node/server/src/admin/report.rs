@@ -1,4 +1,5 @@
 //! Collects the member state that four-letter words, AdminServer commands and metrics report.
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -15,14 +16,21 @@ use proto::server_line::ServerLine;
 use proto::server_list::ServerList;
 use proto::{MemberId, Zxid};
 
-use super::host::HostStats;
+use super::host::{DirectorySizes, HostStats, OpenFiles};
 use crate::admin::AdminState;
 
 /// What ZooKeeper answers when it is not serving clients.
 pub(super) const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";
 
+/// A part of a [`Report`] that is costly, and so is collected only if the answer uses it.
+pub(crate) type OnDemand<'a, T> = LazyCell<T, Box<dyn FnOnce() -> T + 'a>>;
+
+pub(super) fn on_demand<'a, T>(collect: impl FnOnce() -> T + 'a) -> OnDemand<'a, T> {
+    LazyCell::new(Box::new(collect))
+}
+
 /// The state of a member at the time of an operator's request.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct Report<'a> {
     /// The configuration of this member.
     pub(crate) config: &'a Config,
@@ -52,17 +60,19 @@ pub(crate) struct Report<'a> {
     /// was none.
     pub(crate) backup_age_seconds: u64,
     /// The znodes that are near a limit, worst first.
-    pub(crate) near_limits: Vec<machine::NearLimit>,
+    pub(crate) near_limits: OnDemand<'a, Vec<machine::NearLimit>>,
     /// Watches of this member's clients. As in ZooKeeper, a persistent watch that is not recursive
     /// counts twice.
     pub(crate) watches: usize,
     /// Metrics with ZooKeeper's names.
-    pub(crate) samples: Vec<Sample>,
+    pub(crate) samples: OnDemand<'a, Vec<Sample>>,
     /// Metrics that ZooKeeper does not have.
-    pub(crate) corral_samples: Vec<Sample>,
+    pub(crate) corral_samples: OnDemand<'a, Vec<Sample>>,
     /// All connections of this member, including those without a session and those with a
     /// four-letter word.
-    pub(crate) connections: Vec<ConnectionStats>,
+    pub(crate) connections: OnDemand<'a, Vec<ConnectionStats>>,
+    /// Their number.
+    pub(crate) connection_count: usize,
     /// Packets received from clients since the start.
     pub(crate) packets_received: u64,
     /// Packets sent to clients since the start, including notifications.
@@ -87,8 +97,12 @@ pub(crate) struct Report<'a> {
     pub(crate) trace_mask: i64,
     /// The free space of the disks.
     pub(crate) disk: DiskStatus,
+    /// The size of the state and the log on disk.
+    pub(crate) directories: OnDemand<'a, DirectorySizes>,
+    /// The files and sockets of the process.
+    pub(crate) files: OnDemand<'a, OpenFiles>,
     /// Data about the process and its host.
-    pub(crate) host: HostStats,
+    pub(crate) host: OnDemand<'a, HostStats>,
 }
 
 impl<'a> Report<'a> {
@@ -96,10 +110,9 @@ impl<'a> Report<'a> {
     pub(crate) fn collect(context: &'a AdminState) -> Self {
         let ServerContext { config, stats, metrics, .. } = context.as_ref();
         let status = context.consensus.status().borrow().clone();
-        let (zxid, state_stats, quotas, members_version, feature_level) = context.consensus.read(|machine| {
-            let quotas = quota::samples(machine.quotas());
+        let (zxid, state_stats, members_version, feature_level) = context.consensus.read(|machine| {
             let level = machine.feature_level().number();
-            (machine.last_zxid(), machine.stats(), quotas, machine.member_list_version(), level)
+            (machine.last_zxid(), machine.stats(), machine.member_list_version(), level)
         });
 
         let (packets_received, packets_sent) = stats.packets();
@@ -119,17 +132,23 @@ impl<'a> Report<'a> {
             drop_chance: context.throttle.drop_probability(),
             client_buffer_bytes: context.client_buffer_bytes(),
             backup_age_seconds: context.backup_age.seconds(),
-            near_limits: context.consensus.read(|machine| machine.near_limits(config.clients.frame_bytes)),
+            near_limits: on_demand(|| {
+                context.consensus.read(|machine| machine.near_limits(config.clients.frame_bytes))
+            }),
             local_sessions: context.registry.read_only_sessions(),
             watches: context.watches.len(),
-            samples: [metrics.samples(), stats.samples(), quotas].concat(),
-            corral_samples: [
-                metrics.corral_samples(),
-                vec![round_trips(&context.consensus.round_trips())],
-                stuck_work::samples(context),
-            ]
-            .concat(),
-            connections: stats.connections(),
+            samples: on_demand(|| {
+                let quotas = context.consensus.read(|machine| quota::samples(machine.quotas()));
+                [metrics.samples(), stats.samples(), quotas].into_iter().flatten().collect()
+            }),
+            corral_samples: on_demand(|| {
+                let mut samples = metrics.corral_samples();
+                samples.push(round_trips(&context.consensus.round_trips()));
+                samples.extend(stuck_work::samples(context));
+                samples
+            }),
+            connections: on_demand(|| stats.connections()),
+            connection_count: stats.connection_count(),
             packets_received,
             packets_sent,
             slow_syncs: stats.slow_syncs(),
@@ -146,7 +165,9 @@ impl<'a> Report<'a> {
             last_flush: stats.last_flush(),
             trace_mask: context.trace_mask.load(Relaxed),
             disk: context.consensus.disk_status(),
-            host: HostStats::collect(config),
+            directories: on_demand(|| DirectorySizes::collect(config)),
+            files: on_demand(OpenFiles::collect),
+            host: on_demand(HostStats::collect),
         }
     }
 

@@ -11,8 +11,8 @@ use node_telemetry::stats::{ConnectionStats, Flush, SessionStats, Sizes, Stats};
 use proto::{MemberId, SessionId, Zxid};
 
 use super::action::TRACE_MASK;
-use super::host::HostStats;
-use super::report::{Latency, Report};
+use super::host::{DirectorySizes, HostStats, OpenFiles};
+use super::report::{Latency, Report, on_demand};
 
 /// A configuration with these additional lines. All files are read before the directory is deleted.
 pub(super) fn config(lines: &str) -> Config {
@@ -67,7 +67,6 @@ fn metrics() -> Metrics {
 
 /// A report of a member with this configuration and role.
 pub(super) fn report(config: &Config, role: Role) -> Report<'_> {
-    let metrics = metrics();
     let members = [1, 2, 3].map(|id| (MemberId::new(id), (format!("zoo{id}:2888"), true)));
     Report {
         config,
@@ -114,42 +113,45 @@ pub(super) fn report(config: &Config, role: Role) -> Report<'_> {
         local_sessions: 0,
         client_buffer_bytes: 0,
         backup_age_seconds: 60,
-        near_limits: Vec::new(),
+        near_limits: on_demand(Vec::new),
         watches: 11,
-        samples: [metrics.samples(), Stats::new(Default::default()).samples()].concat(),
-        corral_samples: metrics.corral_samples(),
-        connections: vec![
-            ConnectionStats {
-                address: "127.0.0.1:40112".parse().expect("an address"),
-                queued: 0,
-                received: 12,
-                sent: 13,
-                session: Some(SessionStats {
-                    id: SessionId::from_wire(0x200_0001_06bf_0000),
-                    timeout_ms: 30_000,
-                    last_op: "GETD",
-                    last_cxid: Some(10),
-                    last_zxid: Some(Zxid::new(0x2a)),
-                    last_response_ms: 60_500,
-                    latency_ms: [1, 0, 2, 25],
-                }),
-                established_ms: 1_700_000_000_123,
-                silent: Duration::from_millis(500),
-                is_four_letter_word: false,
-                uses_tls: false,
-            },
-            ConnectionStats {
-                address: "[::1]:40113".parse().expect("an address"),
-                queued: 2,
-                received: 1,
-                sent: 0,
-                session: None,
-                established_ms: 1_700_000_060_000,
-                silent: Duration::ZERO,
-                is_four_letter_word: true,
-                uses_tls: false,
-            },
-        ],
+        samples: on_demand(|| [metrics().samples(), Stats::new(Default::default()).samples()].concat()),
+        corral_samples: on_demand(|| metrics().corral_samples()),
+        connection_count: 2,
+        connections: on_demand(|| {
+            vec![
+                ConnectionStats {
+                    address: "127.0.0.1:40112".parse().expect("an address"),
+                    queued: 0,
+                    received: 12,
+                    sent: 13,
+                    session: Some(SessionStats {
+                        id: SessionId::from_wire(0x200_0001_06bf_0000),
+                        timeout_ms: 30_000,
+                        last_op: "GETD",
+                        last_cxid: Some(10),
+                        last_zxid: Some(Zxid::new(0x2a)),
+                        last_response_ms: 60_500,
+                        latency_ms: [1, 0, 2, 25],
+                    }),
+                    established_ms: 1_700_000_000_123,
+                    silent: Duration::from_millis(500),
+                    is_four_letter_word: false,
+                    uses_tls: false,
+                },
+                ConnectionStats {
+                    address: "[::1]:40113".parse().expect("an address"),
+                    queued: 2,
+                    received: 1,
+                    sent: 0,
+                    session: None,
+                    established_ms: 1_700_000_060_000,
+                    silent: Duration::ZERO,
+                    is_four_letter_word: true,
+                    uses_tls: false,
+                },
+            ]
+        }),
         packets_received: 1200,
         packets_sent: 1300,
         slow_syncs: 7,
@@ -162,11 +164,9 @@ pub(super) fn report(config: &Config, role: Role) -> Report<'_> {
         last_flush: Some(Flush { zxid: Zxid::new(0x29), wall: 1_700_000_000_999 }),
         trace_mask: TRACE_MASK,
         disk: DiskStatus { free_bytes: Some(5 << 30), is_low: false, is_full: false },
-        host: HostStats {
-            data_bytes: 1000,
-            log_bytes: 2000,
-            open_files: 42,
-            max_files: 1024,
+        directories: on_demand(|| DirectorySizes { data_bytes: 1000, log_bytes: 2000 }),
+        files: on_demand(|| OpenFiles { count: 42, max: 1024 }),
+        host: on_demand(|| HostStats {
             host_name: "zoo2".to_owned(),
             os_name: "Linux".to_owned(),
             os_arch: "amd64".to_owned(),
@@ -178,6 +178,6 @@ pub(super) fn report(config: &Config, role: Role) -> Report<'_> {
             memory_bytes: 30 << 20,
             memory_free_bytes: 100 << 20,
             memory_max_bytes: 2000 << 20,
-        },
+        }),
     }
 }

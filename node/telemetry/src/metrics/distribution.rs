@@ -103,35 +103,37 @@ impl WindowedDistribution {
         let _ = self.current.record_n(amount.min(AMOUNT_MAX), times);
     }
 
-    /// Adds the amounts of another distribution.
+    /// Adds the amounts of another distribution. Its recent ones count as recorded at `now`.
     pub(crate) fn merge(&mut self, other: &Self, now: Instant) {
-        if other.all.count == 0 {
-            return;
-        }
-
-        let mut other = other.clone();
         self.rotate(now);
-        other.rotate(now);
         self.all.merge(&other.all);
-        // These cannot fail either, because histograms resize themselves.
-        let _ = self.current.add(&other.current);
-        let _ = self.previous.add(&other.previous);
+        for window in other.recent_windows(now) {
+            // This cannot fail either, because histograms resize themselves.
+            let _ = self.current.add(window);
+        }
     }
 
     /// The distribution and its quantiles.
     pub(crate) fn get(&self, now: Instant) -> (Distribution, Quantiles) {
-        let mut recent = self.clone();
-        recent.rotate(now);
-        let Self { all, current: mut recent, previous, .. } = recent;
-        let _ = recent.add(&previous);
-        if recent.is_empty() {
-            return (all, Quantiles::default());
-        }
+        let all = self.all;
+        let mut windows = self.recent_windows(now);
+        let Some(first) = windows.next() else { return (all, Quantiles::default()) };
+        let both = windows.next().map(|second| first.clone() + second);
+        let recent = both.as_ref().unwrap_or(first);
 
         // A histogram returns the upper bound of a bucket, which may exceed the largest amount.
         let quantile = |fraction: f64| recent.value_at_quantile(fraction).min(all.max);
         let [p50, p90, p95, p99, p999] = [0.5, 0.9, 0.95, 0.99, 0.999].map(quantile);
         (all, Quantiles { p50, p90, p95, p99, p999 })
+    }
+
+    /// The histograms with amounts that would remain after a rotation at `now`.
+    fn recent_windows(&self, now: Instant) -> impl Iterator<Item = &Histogram<u64>> {
+        let age = now.saturating_duration_since(self.since);
+        let windows = [(&self.current, 2 * WINDOW), (&self.previous, WINDOW)].into_iter();
+        windows
+            .filter(move |(window, age_max)| age < *age_max && !window.is_empty())
+            .map(|(window, _)| window)
     }
 
     /// Starts a new window if the current one is over.

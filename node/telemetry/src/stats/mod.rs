@@ -281,6 +281,11 @@ impl Stats {
         self.connections.lock().open.values().for_each(|connection| connection.lock().reset());
     }
 
+    /// Number of open connections.
+    pub fn connection_count(&self) -> usize {
+        self.connections.lock().open.len()
+    }
+
     /// Statistics of all connections, oldest first.
     pub fn connections(&self) -> Vec<ConnectionStats> {
         let mut open: Vec<_> =

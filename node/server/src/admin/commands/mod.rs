@@ -222,7 +222,7 @@ pub(super) fn answer(name: &str, request: CommandRequest<'_>, report: &Report<'_
         Command::Configuration => json::configuration(report.config),
         Command::Connections => json::connections(report),
         Command::Dirs => {
-            json!({ "datadir_size": report.host.data_bytes, "logdir_size": report.host.log_bytes })
+            json!({ "datadir_size": report.directories.data_bytes, "logdir_size": report.directories.log_bytes })
         }
         Command::Environment => json::environment(report),
         Command::GetTraceMask => json!({ "tracemask": report.trace_mask }),

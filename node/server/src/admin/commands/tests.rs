@@ -3,7 +3,7 @@ use consensus::Role;
 use node_config::version;
 
 use super::*;
-use crate::admin::test_report::{config, ensemble, report};
+use crate::admin::test_report::{self, config, ensemble, report};
 
 #[track_caller]
 fn ask(name: &str, report: &Report<'_>) -> String {
@@ -180,14 +180,14 @@ fn backup_is_sent_or_has_an_error_status() {
     let stale_backup = CommandAnswer::Snapshot("snapshot", true, StaleBackup::Accepted);
     assert_eq!(answer("snap", stale, &report), stale_backup);
 
-    let leaderless = Report { serving: Serving::No, ..report.clone() };
+    let leaderless = Report { serving: Serving::No, ..test_report::report(&config, Role::Follower) };
     assert_eq!(answer("snap", stale, &leaderless), stale_backup);
     assert_eq!(parsed(&answer("snap", authorized, &leaderless)).0, 503);
 
     assert_eq!(parsed(&answer("rest", CommandRequest { is_post: true, ..authorized }, &report)).0, 503);
 
-    let backups_disabled = crate::admin::test_report::config("admin.snapshot.enabled=false\n");
-    let report = crate::admin::test_report::report(&backups_disabled, Role::Follower);
+    let backups_disabled = test_report::config("admin.snapshot.enabled=false\n");
+    let report = test_report::report(&backups_disabled, Role::Follower);
     assert_eq!(parsed(&answer("snapshot", authorized, &report)).0, 503);
 }
 

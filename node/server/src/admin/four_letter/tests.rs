@@ -4,6 +4,7 @@ use node_config::version;
 use proto::MemberId;
 
 use super::*;
+use crate::admin::report::on_demand;
 use crate::admin::test_report::{config, ensemble, report};
 
 fn ask(word: &[u8; 4], report: &Report<'_>) -> String {
@@ -170,4 +171,24 @@ fn reset_words_perform_their_action() {
     assert_eq!(ask(FourLetterWord::Stmk), WordAnswer::TraceMask);
     assert_eq!(ask(FourLetterWord::Dump), WordAnswer::Dump);
     assert_eq!(ask(FourLetterWord::Hash), WordAnswer::Text(String::new()));
+}
+
+#[test]
+fn frequent_words_collect_only_what_they_print() {
+    let config = ensemble();
+    let without_host = || Report {
+        connections: on_demand(|| panic!("listed the connections")),
+        directories: on_demand(|| panic!("listed the directories")),
+        host: on_demand(|| panic!("examined the host")),
+        ..report(&config, Role::Leader)
+    };
+    assert!(ask(b"mntr", &without_host()).contains("zk_num_alive_connections\t2\n"));
+
+    let without_metrics = Report {
+        samples: on_demand(|| panic!("sampled the metrics")),
+        files: on_demand(|| panic!("counted the files")),
+        ..without_host()
+    };
+    assert!(ask(b"srvr", &without_metrics).contains("Connections: 2\n"));
+    assert_eq!(ask(b"isro", &without_metrics), "rw");
 }

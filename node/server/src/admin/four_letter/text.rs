@@ -10,7 +10,7 @@ use node_telemetry::stats::ConnectionStats;
 use proto::Zxid;
 
 use crate::admin::gauges::GaugeValue;
-use crate::admin::monitor::all_metrics;
+use crate::admin::monitor::visit_metrics;
 use crate::admin::report::{Latency, Report, last_min_max};
 
 /// What ZooKeeper prints for a missing system property.
@@ -32,7 +32,7 @@ pub(crate) fn srvr(report: &Report<'_>) -> String {
 /// `stat`: like `srvr`, with all connections.
 pub(crate) fn stat(report: &Report<'_>) -> String {
     let mut clients = String::new();
-    for connection in &report.connections {
+    for connection in &*report.connections {
         line(&mut clients, format_args!("{})", connection_prefix(connection)));
     }
     format!("{}Clients:\n{clients}\n{}", header(report), statistics(report))
@@ -41,7 +41,7 @@ pub(crate) fn stat(report: &Report<'_>) -> String {
 /// `cons`: all connections with the statistics of their sessions.
 pub(crate) fn cons(report: &Report<'_>) -> String {
     let mut text = String::new();
-    for connection in &report.connections {
+    for connection in &*report.connections {
         let Some(session) = &connection.session else {
             line(&mut text, format_args!("{})", connection_prefix(connection)));
             continue;
@@ -89,7 +89,7 @@ fn statistics(report: &Report<'_>) -> String {
     line(&mut text, format_args!("Latency min/avg/max: {min}/{}/{max}", average(report)));
     line(&mut text, format_args!("Received: {}", report.packets_received));
     line(&mut text, format_args!("Sent: {}", report.packets_sent));
-    line(&mut text, format_args!("Connections: {}", report.connections.len()));
+    line(&mut text, format_args!("Connections: {}", report.connection_count));
     line(&mut text, format_args!("Outstanding: {}", report.outstanding));
     line(&mut text, format_args!("Zxid: {}", report.zxid));
     line(&mut text, format_args!("Mode: {}", report.mode()));
@@ -113,9 +113,11 @@ pub(crate) fn mntr(report: &Report<'_>) -> String {
         put("peer_state", &state);
     }
 
-    for (name, value) in all_metrics(report) {
-        put(&name, &value);
-    }
+    visit_metrics(report, &mut |name, value| {
+        text.push_str("zk_");
+        text.extend(name.iter().copied());
+        let _ = writeln!(text, "\t{value}");
+    });
     text
 }
 
@@ -129,9 +131,9 @@ pub(crate) fn conf(report: &Report<'_>) -> String {
     let secure = config.tls.as_ref().and_then(|tls| tls.listen.as_ref());
     put("secureClientPort", &secure.map_or(-1, |listen| i32::from(listen.port)));
     put("dataDir", &config.consensus.data_dir.display());
-    put("dataDirSize", &report.host.data_bytes);
+    put("dataDirSize", &report.directories.data_bytes);
     put("dataLogDir", &config.consensus.log_dir.display());
-    put("dataLogSize", &report.host.log_bytes);
+    put("dataLogSize", &report.directories.log_bytes);
     put("tickTime", &config.session.tick.as_millis());
     put("maxClientCnxns", &config.clients.per_address);
     put("minSessionTimeout", &config.session.timeout_min.as_millis());
@@ -204,7 +206,10 @@ pub(crate) fn environment(report: &Report<'_>) -> Vec<(String, String)> {
 
 /// `dirs`: the size of the state and the log on disk.
 pub(crate) fn dirs(report: &Report<'_>) -> String {
-    format!("datadir_size: {}\nlogdir_size: {}\n", report.host.data_bytes, report.host.log_bytes)
+    format!(
+        "datadir_size: {}\nlogdir_size: {}\n",
+        report.directories.data_bytes, report.directories.log_bytes
+    )
 }
 
 fn average(report: &Report<'_>) -> String {

@@ -7,9 +7,11 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
+use axum::Router;
 use axum::extract::Request;
-use axum::{Extension, Router, middleware};
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
+use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use node_config::ListenAddress;
@@ -51,7 +53,8 @@ impl HttpServer {
         tls: Option<Arc<ReloadingTls>>,
     ) -> io::Result<Self> {
         let listener = runtime::socket::listen((listen.host.as_str(), listen.port), LISTEN_BACKLOG).await?;
-        Ok(Self { listener, routes, tls })
+        // This builds the handlers now, and not for each request.
+        Ok(Self { listener, routes: routes.with_state(()), tls })
     }
 
     /// The bound addresses.
@@ -129,12 +132,14 @@ async fn handshake(
 /// Answers one request. There is no keep-alive, so the connection's time limit also bounds how long
 /// an answer stays in memory when the client reads slowly.
 async fn serve(stream: HttpStream, caller: Caller, routes: Router, slot: Slot, started: Instant) {
-    let begin_answer = async |Extension(slot): Extension<Slot>, request: Request| {
+    // A layer would be simpler, but adding one copies every route.
+    let routes = TowerToHyperService::new(routes);
+    let service = service_fn(|mut request: Request<Incoming>| {
         slot.enter(Stage::Answering);
-        request
-    };
-    let routes = routes.layer(middleware::map_request(begin_answer));
-    let service = TowerToHyperService::new(routes.layer(Extension(caller)).layer(Extension(slot.clone())));
+        request.extensions_mut().insert(caller.clone());
+        request.extensions_mut().insert(slot.clone());
+        routes.call(request)
+    });
 
     let connection = http1::Builder::new()
         .keep_alive(false)
