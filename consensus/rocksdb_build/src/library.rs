@@ -152,7 +152,8 @@ fn units() -> Result<Vec<String>, Box<dyn Error>> {
     let is_among = |file: &str, prefixes: &[&str]| prefixes.iter().any(|prefix| file.starts_with(prefix));
     let used =
         all.split_whitespace().filter(|file| !is_among(file, &UNUSED) || is_among(file, &USED_UTILITIES));
-    let lines: Vec<String> = used.map(|file| format!("#include \"{file}\"\n")).collect();
+    let addition = |file: &str| if file == "util/crc32c.cc" { include_str!("crc32c.cc") } else { "" };
+    let lines: Vec<String> = used.map(|file| format!("#include \"{file}\"\n{}", addition(file))).collect();
     Ok(lines.chunks(FILES_PER_UNIT).map(<[String]>::concat).collect())
 }
 
@@ -174,8 +175,8 @@ fn compiler() -> cc::Build {
     build.flags(["-w", "-fno-rtti", "-fvisibility=hidden", "-include", "cstdint"]);
     build.includes(["rocksdb", "rocksdb/include"]);
 
-    // On Arm, RocksDB uses the processor's CRC instructions only if it finds them at run time. On
-    // x86-64 it would need them always, and the default CPU of QEMU lacks them.
+    // On Arm, RocksDB uses the processor's CRC instructions only if it finds them at run time.
+    // `crc32c.cc` does the same for x86-64.
     if env::var("CARGO_CFG_TARGET_ARCH").is_ok_and(|architecture| architecture == "aarch64") {
         build.flag("-march=armv8-a+crc+crypto");
     }
