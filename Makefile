@@ -58,7 +58,7 @@ test: ## run the unit tests and real members (ONLY=failover selects by name)
 	@$(NEED) build members
 	@$(TIMERS) $(TESTS) $(QUICK) $(ONLY)
 
-test-all: test test-rest ## also run the simulations, and the tests that need Java, Docker or root
+test-all: test test-rest ## also run the simulations, the tests of operations, and those that need Java, Docker or root
 
 # The workspace always has the feature `simulation`, so the server is also checked as it is released.
 lint: ## check formatting, lints, documentation and dependencies
@@ -92,13 +92,14 @@ down: ## stop the containers and keep their volumes
 # Without this, a background load also pauses between its writes, and faults meet few of them.
 test-integration test-rest check-packages check-switches: export CORRAL_FULL_SIZE = 1
 
-test-integration: server ## run the part of test-rest that CI runs: simulations, load tests, real clients, an upgrade, a package, compose
+test-integration: server ## run the part of test-rest that CI runs: simulations, operations, load tests, real clients, an upgrade, a package, compose
 	@$(PREPARE) integration
 	@deploy/build/previous_release.sh >/dev/null
 	@deploy/build/static.sh --debug
 	@source <(tests/external/downloads/containers.sh $(TARGET)/static/corral --basic) && \
 		$(TESTS) --profile integration $(REST) $(ONLY)
-	@CORRAL_SLOW_TIMERS=1 env -u CORRAL_FULL_SIZE $(NEXTEST) --no-tests warn --profile load --test members --run-ignored only $(ONLY)
+	@$(SMALL_SIZE) --test operations $(ONLY)
+	@$(SMALL_SIZE) --profile load --test members --test operations --run-ignored only $(ONLY)
 
 test-rest: server ## run only what test-all adds to test (ONLY=kerberos)
 	@$(PREPARE) all
@@ -107,13 +108,16 @@ test-rest: server ## run only what test-all adds to test (ONLY=kerberos)
 	@cargo build --locked --workspace --bin comparison
 	@source <(tests/external/downloads/containers.sh $(TARGET)/static/corral) && \
 		$(TESTS) --workspace $(REST) --bin comparison --bin soak $(ONLY)
-	@$(if $(ONLY),,$(TESTS) --test members --run-ignored only --test-threads 3)
+	@$(SMALL_SIZE) --test operations $(ONLY)
+	@$(if $(ONLY),,$(TESTS) --test members --test operations --run-ignored only --test-threads 3)
 	@$(if $(ONLY),,cargo test --locked --doc --quiet)
 
+SMALL_SIZE = CORRAL_SLOW_TIMERS=1 env -u CORRAL_FULL_SIZE $(NEXTEST) --no-tests warn
 REST = $(addprefix --test ,checkers containers full_disk scenarios simulated suite third_party upgrade)
 
-test-full-size: ## run `make test` with the sizes of production, and with more seeds
+test-full-size: ## run `make test` and the suite `operations` with the sizes of production, and with more seeds
 	@CORRAL_FULL_SIZE=1 NEXTEST_TEST_THREADS=3 $(MAKE) test
+	@CORRAL_FULL_SIZE=1 NEXTEST_TEST_THREADS=3 $(TESTS) --test operations
 	@CORRAL_SEEDS=1500 $(TESTS) --lib --package node_migration --package node_explain
 
 bless: ## rewrite generated code, golden traces, revealing seeds, and the generated parts of the manual
@@ -151,7 +155,7 @@ simulate-sessions: ## simulate ensembles with client sessions and watches (optio
 
 check-starts: server ## search all states of three starting members, and replay 200 paths on real ones: 20 minutes
 	@cargo test --locked --package consensus --lib -- --ignored --nocapture serve_one_tree
-	@CORRAL_PATHS=$(or $(PATHS),0..200) cargo test --locked --test members -- --nocapture starts::replay
+	@CORRAL_PATHS=$(or $(PATHS),0..200) cargo test --locked --test operations -- --nocapture starts::replay
 
 faults: build ## check all replies while members fail or are overloaded: 15 minutes (ARGS="--minutes 240 --kinds kill,halves")
 	@$(TOOL) faults -- $(ARGS)

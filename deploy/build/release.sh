@@ -25,7 +25,7 @@ trap 'rm -rf "$stage"' EXIT
 export CORRAL_BIN=$target/static/corral
 
 run_tests() {
-    cargo nextest run --locked --test members --test containers -E "$1"
+    cargo nextest run --locked --test operations --test containers -E "$1"
 }
 
 pack_directory() { # pack_directory NAME: archives $stage/NAME

@@ -57,6 +57,7 @@ pub mod load_check;
 pub mod local_ensemble;
 pub mod manual;
 mod options;
+pub mod permissions;
 pub mod persistent_watchers;
 pub mod ports;
 mod preload;

@@ -29,6 +29,15 @@ impl Ensemble {
         self.set_config(id, &config.replace(old, new));
     }
 
+    /// Keeps only the server lines of `members` in a member's `zoo.cfg`, and comments out the rest.
+    pub fn set_members(&self, id: usize, members: &[usize]) {
+        let mut text = self.config(id).replace("#server.", "server.");
+        for other in self.ids().filter(|other| !members.contains(other)) {
+            text = text.replace(&format!("server.{other}="), &format!("#server.{other}="));
+        }
+        self.set_config(id, &text);
+    }
+
     /// Appends a line to a member's `zoo.cfg`.
     pub fn append_config_line(&self, id: usize, line: &str) {
         self.set_config(id, &format!("{}\n{line}\n", self.config(id).trim_end()));

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use fastrand::Rng;
 use harness::connection::ConnectRequest;
 use harness::op::flags::{EPHEMERAL, EPHEMERAL_SEQUENTIAL, PERSISTENT};
+use harness::permissions::ALL_PERMISSIONS;
 use harness::watches::{ANY_WATCHER_TYPE, Watch};
 use harness::{Connection, Ensemble, EnsembleOptions, Op, test_seed, wait};
 use serde_json::Value;
@@ -23,8 +24,6 @@ const QUESTIONS: usize = 10_000;
 /// Timeouts of the sessions that must outlive the test, and of those that must expire.
 const LONG_MS: i32 = 3_600_000;
 const EXPIRING_MS: i32 = 6_000;
-
-const ALL_PERMISSIONS: i32 = 31;
 
 /// The number of questions in a normal round, and in a round in which each question waits for a
 /// paused member.

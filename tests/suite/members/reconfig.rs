@@ -384,7 +384,7 @@ fn each_new_observer_serves_before_its_reconfig_and_a_removed_one_stays_out() {
     let mut ensemble = start_first(2, 4);
     for id in [3, 4] {
         let line = ensemble.server_line(id, "observer");
-        crate::starts::set_members(&ensemble, id, &Vec::from_iter(1..id));
+        ensemble.set_members(id, &Vec::from_iter(1..id));
         ensemble.append_config_line(id, &line);
         ensemble.start_and_wait(id);
         run_member_command(&ensemble, id, &["add", &line.replace("observer", "participant")]);

@@ -15,8 +15,8 @@ enum Scope {
     Section(&'static str),
 }
 
-const RUNBOOKS: &str = "tests/suite/members/operators/runbooks.rs";
-const TOUR: &str = "tests/suite/members/explain/tour.rs";
+const RUNBOOKS: &str = "tests/suite/operations/operators/runbooks.rs";
+const TOUR: &str = "tests/suite/operations/explain/tour.rs";
 const MIGRATION: &str = "tests/suite/third_party/migration/one_command.rs";
 
 /// A page, its blocks that are run, and the file of the tests that run them.

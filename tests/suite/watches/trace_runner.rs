@@ -9,6 +9,7 @@ use std::fmt::Write as _;
 use harness::codes::{NO_AUTH, NO_NODE, NO_WATCHER};
 use harness::connection::Reply;
 use harness::op::flags::{EPHEMERAL, PERSISTENT};
+use harness::permissions::ALL_PERMISSIONS;
 use harness::watches::{ANY_WATCHER_TYPE, ReconnectBehavior, Watch};
 use harness::{Ensemble, EnsembleOptions, Op, wait};
 
@@ -30,8 +31,6 @@ pub(crate) struct TraceRunner {
     /// Zxid of the last write before a member was disconnected.
     disconnect_zxid: i64,
 }
-
-const ALL_PERMISSIONS: i32 = 31;
 
 /// Upper bound on a script's log entries that are not client writes.
 const OTHER_ENTRIES_MAX: i64 = 100;

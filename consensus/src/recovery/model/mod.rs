@@ -131,7 +131,7 @@ fn search_finds_a_standstill_if_an_incarnation_outlives_its_ensemble() {
 
 #[test]
 fn paths_for_real_members_are_those_of_the_model() {
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/suite/members/starts/paths.txt");
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/suite/operations/starts/paths.txt");
     if env::var_os("UPDATE_GOLDENFILES").is_some() {
         fs::write(file, (0..200).map(paths::draw).collect::<String>()).unwrap();
     }

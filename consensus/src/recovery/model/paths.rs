@@ -2,7 +2,7 @@
 //!
 //! A *path* is a random scenario for three members: their initial disks, and a series of starts,
 //! reloads, stops and lost disks. The members run concurrently with these events, so a path can
-//! have several outcomes. The paths are stored in `tests/suite/members/starts/paths.txt`.
+//! have several outcomes. The paths are stored in `tests/suite/operations/starts/paths.txt`.
 
 use std::collections::BTreeSet;
 

@@ -7,7 +7,6 @@ use harness::Ensemble;
 
 use super::{assert_repaired, move_away, options, start, wait_for_status};
 use crate::copies::{copy, create, run_on};
-use crate::starts::set_members;
 
 const ALL: [usize; 3] = [1, 2, 3];
 
@@ -24,7 +23,6 @@ fn find_in_log(ensemble: &Ensemble, id: usize, text: &str) -> (PathBuf, usize) {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn damaged_log_is_moved_away_without_a_quorum_and_no_write_is_lost() {
     let mut ensemble = start(&options(3));
     create(&ensemble, 1, "/damaged");
@@ -45,7 +43,6 @@ fn damaged_log_is_moved_away_without_a_quorum_and_no_write_is_lost() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn single_server_keeps_its_writes_if_a_missing_segment_is_put_back() {
     let mut server = start(&options(1));
     server.kill(1);
@@ -61,7 +58,6 @@ fn single_server_keeps_its_writes_if_a_missing_segment_is_put_back() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn member_without_its_state_is_recovered_from_the_others() {
     // The log must be too short to rebuild the state.
     let mut ensemble = start(&options(3).with_config_line("snapCount=10\ncorral.logKeep=1"));
@@ -78,7 +74,6 @@ fn member_without_its_state_is_recovered_from_the_others() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn member_resyncs_after_a_log_that_does_not_belong_to_its_state_is_moved_away() {
     let mut ensemble = start(&options(3));
     ensemble.stop(3);
@@ -99,7 +94,6 @@ fn member_resyncs_after_a_log_that_does_not_belong_to_its_state_is_moved_away() 
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn member_whose_log_and_state_have_diverged_is_recovered_from_the_others() {
     let mut ensemble = start(&options(3));
     ensemble.stop_all();
@@ -126,22 +120,20 @@ fn member_whose_log_and_state_have_diverged_is_recovered_from_the_others() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn member_returns_to_its_ensemble_once_its_server_lines_are_restored() {
     let mut ensemble = start(&options(3));
     ensemble.stop(3);
     create(&ensemble, 1, "/missed");
-    set_members(&ensemble, 3, &[]);
+    ensemble.set_members(3, &[]);
     ensemble.assert_start_fails(3, &["is for a standalone server", "Restore the server lines"]);
 
-    set_members(&ensemble, 3, &ALL);
+    ensemble.set_members(3, &ALL);
     ensemble.start_member(3);
 
     assert_repaired(&ensemble, &ALL, &["kept", "missed"]);
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn members_with_swapped_logs_start_once_each_has_its_own() {
     let mut ensemble = start(&options(3));
     ensemble.kill_all();

@@ -4,12 +4,12 @@ use harness::Ensemble;
 
 use super::{assert_repaired, options, start, wait_for_status};
 use crate::copies::create;
-use crate::starts::{set_members, start_with, wait_for_cause};
+use crate::starts::{start_with, wait_for_cause};
 
 /// Gives these members the server lines of `listed`, and reloads them.
 fn reload_with(ensemble: &mut Ensemble, members: &[usize], listed: &[usize]) {
     for id in members {
-        set_members(ensemble, *id, listed);
+        ensemble.set_members(*id, listed);
         ensemble.reload(*id);
     }
 }
@@ -23,7 +23,6 @@ fn remove_running_member(advice: &str) -> Ensemble {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn removed_member_is_stopped_and_the_others_tolerate_another_failure() {
     let mut ensemble = remove_running_member("Stop a removed member");
 
@@ -35,7 +34,6 @@ fn removed_member_is_stopped_and_the_others_tolerate_another_failure() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn removed_member_is_added_again() {
     let mut ensemble = remove_running_member("add it again");
     create(&ensemble, 1, "/missed");
@@ -50,7 +48,6 @@ fn removed_member_is_added_again() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn new_member_joins_once_the_other_files_list_it() {
     let mut ensemble = Ensemble::prepare(&options(4));
     (1..=3).for_each(|id| start_with(&mut ensemble, id, &[1, 2, 3]));
@@ -65,7 +62,6 @@ fn new_member_joins_once_the_other_files_list_it() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn observer_joins_once_its_address_in_the_other_files_is_corrected() {
     let [right, wrong] = ["server.3=127.0.0.1:", "server.3=127.0.0.2:"];
     let mut ensemble = Ensemble::prepare(&options(3));

@@ -13,19 +13,9 @@ use crate::copies::{copy, create, tree};
 
 const ALL: [usize; 3] = [1, 2, 3];
 
-/// Keeps only the server lines of `members` in a member's configuration, and comments out the
-/// others.
-pub(crate) fn set_members(ensemble: &Ensemble, id: usize, members: &[usize]) {
-    let mut text = ensemble.config(id).replace("#server.", "server.");
-    for other in ensemble.ids().filter(|other| !members.contains(other)) {
-        text = text.replace(&format!("server.{other}="), &format!("#server.{other}="));
-    }
-    ensemble.set_config(id, &text);
-}
-
 /// Starts a member whose configuration lists only these members.
 pub(crate) fn start_with(ensemble: &mut Ensemble, id: usize, members: &[usize]) {
-    set_members(ensemble, id, members);
+    ensemble.set_members(id, members);
     ensemble.start_member(id);
 }
 
@@ -37,7 +27,7 @@ fn run_alone(ensemble: &mut Ensemble, id: usize, path: Option<&str>) {
         create(ensemble, id, path);
     }
     ensemble.stop(id);
-    set_members(ensemble, id, &ALL);
+    ensemble.set_members(id, &ALL);
 }
 
 /// Waits until a member's log, `corral status` and `corral health` all contain these parts.

@@ -15,7 +15,7 @@ use harness::{
 };
 
 use super::{TIMEOUT_MS, create, exists, force_new_ensemble};
-use crate::starts::{set_members, start_with};
+use crate::starts::start_with;
 
 /// Writes that every session must complete before and after a change.
 const WRITES_PER_PHASE: u64 = 5;
@@ -86,19 +86,16 @@ fn change_members(old: &[usize], new: &[usize], quorum: &[usize]) {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn three_members_become_five() {
     change_members(&[1, 2, 3], &[1, 2, 3, 4, 5], &[3, 4, 5]);
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn five_members_become_three() {
     change_members(&[1, 2, 3, 4, 5], &[1, 2, 3], &[2, 3]);
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn five_members_become_three_by_way_of_observers() {
     let all = [1, 2, 3, 4, 5];
     let kept = [1, 2, 3];
@@ -143,7 +140,7 @@ fn edited_lines_change_the_members_without_a_restart_if_they_are_reloaded() {
 
     for members in [&[1, 2, 3][..], &[1, 2, 3, 4, 5], &[1, 2, 3]] {
         (running + 1..=members.len()).for_each(|id| start_with(&mut ensemble, id, members));
-        (1..=running).for_each(|id| set_members(&ensemble, id, members));
+        (1..=running).for_each(|id| ensemble.set_members(id, members));
         wait_for_members(&mut ensemble, members);
         load.wait_for_progress(WRITES_PER_PHASE);
         running = members.len();
@@ -157,7 +154,6 @@ fn edited_lines_change_the_members_without_a_restart_if_they_are_reloaded() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn dead_host_is_replaced_by_a_reload_without_a_disconnect() {
     let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(4).with_admin());
     (1..=3).for_each(|id| start_with(&mut ensemble, id, &[1, 2, 3]));
@@ -182,7 +178,7 @@ fn dead_host_is_replaced_by_a_reload_without_a_disconnect() {
 
     start_with(&mut ensemble, 4, &[1, 2, 4]);
     for id in [1, 2] {
-        set_members(&ensemble, id, &[1, 2, 4]);
+        ensemble.set_members(id, &[1, 2, 4]);
         ensemble.reload(id);
     }
     wait_for_members(&mut ensemble, &[1, 2, 4]);
@@ -199,7 +195,6 @@ fn dead_host_is_replaced_by_a_reload_without_a_disconnect() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn dead_host_is_replaced_under_its_id_by_a_reload() {
     // After a reconfig, the addresses in the log take precedence over lines that were not edited.
     for has_reconfig in [false, true] {
@@ -242,7 +237,6 @@ fn dead_host_is_replaced_under_its_id_by_a_reload() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn host_is_replaced_under_a_new_id() {
     change_members(&[1, 2, 3], &[1, 2, 4], &[2, 4]);
 }
@@ -261,7 +255,6 @@ fn start_single(has_id: bool) -> Ensemble {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn single_server_becomes_three_members_and_keeps_its_sessions() {
     for has_id in [false, true] {
         let mut ensemble = start_single(has_id);
@@ -285,7 +278,6 @@ fn single_server_becomes_three_members_and_keeps_its_sessions() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn copies_of_a_single_server_do_not_lead() {
     let mut ensemble = start_single(false);
     create(&ensemble, 1, "/old");
@@ -316,13 +308,12 @@ fn copies_of_a_single_server_do_not_lead() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn member_becomes_a_single_server_only_by_force() {
     let mut ensemble = Ensemble::start_three();
     create(&ensemble, 1, "/old");
     ensemble.stop_all();
 
-    set_members(&ensemble, 1, &[]);
+    ensemble.set_members(1, &[]);
     ensemble.assert_start_fails(1, &["the voters [1, 2, 3]"]);
 
     force_new_ensemble(&ensemble, 1);
@@ -331,7 +322,6 @@ fn member_becomes_a_single_server_only_by_force() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn minority_of_files_changes_nothing_and_is_logged() {
     let mut ensemble = start_some(4, &[1, 2, 3]);
 
@@ -351,7 +341,6 @@ fn minority_of_files_changes_nothing_and_is_logged() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn observer_needs_a_line_in_its_own_file_only() {
     let mut ensemble = start_some(4, &[1, 2, 3]);
     create(&ensemble, 1, "/old");
@@ -402,7 +391,6 @@ fn tls_admits_new_members_and_a_leader_that_joined_during_an_absence() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn member_ids_may_be_as_large_as_in_zookeeper() {
     let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(3));
     let large = [256, 1_001, i64::MAX];

@@ -33,7 +33,6 @@ fn put_old_log_back(ensemble: &Ensemble, id: usize) {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn member_with_an_old_log_does_not_vote_until_it_has_the_write_again() {
     let mut ensemble = start_with_old_copies();
     ensemble.start_all();
@@ -54,7 +53,6 @@ fn member_with_an_old_log_does_not_vote_until_it_has_the_write_again() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn old_logs_of_all_members_are_harmless_after_a_clean_stop() {
     let mut ensemble = start_with_old_copies();
     ensemble.ids().for_each(|id| put_old_log_back(&ensemble, id));

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 use harness::{Ensemble, EnsembleOptions, wait};
 
-use super::{ALL, run_alone, set_members, start_with};
+use super::{ALL, run_alone, start_with};
 use crate::copies::{copy, create, force_new_ensemble, run_on, tree};
 
 /// The name of each cause in `paths.txt`, and a part of the text with which a member reports it.
@@ -184,7 +184,7 @@ fn replay(ensemble: &mut Ensemble, number: usize, path: &str) {
             "reload" => {
                 // Until a member has started, SIGHUP would end it.
                 wait::until("the member answered", || ensemble.four_letter(id, "ruok").ok());
-                set_members(ensemble, id, &ALL);
+                ensemble.set_members(id, &ALL);
                 ensemble.reload(id);
             }
             _ => ensemble.kill(id),

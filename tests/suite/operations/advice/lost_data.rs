@@ -8,7 +8,7 @@ use harness::{Ensemble, corral_command};
 use super::{assert_repaired, move_away, options, start, wait_for_status};
 use crate::copies::{copy, create, run_on, tree};
 use crate::operators::slips::wait_for_headline;
-use crate::starts::{set_members, start_with};
+use crate::starts::start_with;
 
 const ALL: [usize; 3] = [1, 2, 3];
 const FORCE: [&str; 3] = ["recover", "--force-new-ensemble", "--accept-data-loss"];
@@ -33,7 +33,6 @@ fn lose_all_logs(ensemble: &mut Ensemble) {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn member_with_the_newest_data_begins_a_new_ensemble_after_a_majority_is_lost() {
     let mut ensemble = start(&options(3));
     ensemble.kill_all();
@@ -51,7 +50,6 @@ fn member_with_the_newest_data_begins_a_new_ensemble_after_a_majority_is_lost() 
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn backup_is_restored_after_all_logs_are_lost() {
     let mut ensemble = start(&options(3));
     let backup = ensemble.directory(1).join("backup").display().to_string();
@@ -67,7 +65,6 @@ fn backup_is_restored_after_all_logs_are_lost() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn ensemble_begins_empty_after_all_logs_are_lost_and_the_rest_is_moved_away() {
     let mut ensemble = start(&options(3));
     lose_all_logs(&mut ensemble);
@@ -82,7 +79,6 @@ fn ensemble_begins_empty_after_all_logs_are_lost_and_the_rest_is_moved_away() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn outdated_log_resyncs_once_all_voters_are_started() {
     let mut ensemble = start(&options(3));
     stop_and_save(&mut ensemble, "old");
@@ -106,7 +102,6 @@ fn outdated_log_resyncs_once_all_voters_are_started() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn voter_with_the_only_copy_of_a_write_is_elected_if_it_keeps_running() {
     let mut ensemble = start(&options(3));
     stop_and_save(&mut ensemble, "old");
@@ -128,7 +123,6 @@ fn voter_with_the_only_copy_of_a_write_is_elected_if_it_keeps_running() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn forced_ensemble_keeps_the_chosen_one_of_two_diverged_logs() {
     // Members 1 and 2 are restored, and continue without a write that member 3 has.
     let mut ensemble = start(&options(3));
@@ -156,7 +150,6 @@ fn forced_ensemble_keeps_the_chosen_one_of_two_diverged_logs() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn member_with_the_data_of_another_ensemble_joins_once_that_data_is_moved_away() {
     let mut ensemble = start(&options(3));
     let mut other = Ensemble::start(&options(3));
@@ -179,7 +172,6 @@ fn member_with_the_data_of_another_ensemble_joins_once_that_data_is_moved_away()
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn forced_ensemble_keeps_its_writes_if_a_returned_member_is_stopped() {
     let mut ensemble = start(&options(3));
     ensemble.stop_all();
@@ -200,7 +192,6 @@ fn forced_ensemble_keeps_its_writes_if_a_returned_member_is_stopped() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn former_single_server_does_not_displace_voters_that_start_with_their_own_data() {
     // Member 3 runs once without its volume and its server lines.
     let mut ensemble = start(&options(3));
@@ -209,7 +200,7 @@ fn former_single_server_does_not_displace_voters_that_start_with_their_own_data(
     start_with(&mut ensemble, 3, &[]);
     create(&ensemble, 3, "/stray");
     ensemble.stop(3);
-    set_members(&ensemble, 3, &ALL);
+    ensemble.set_members(3, &ALL);
     ensemble.start_member(3);
     wait_for_status(&ensemble, 3, &["the data of a standalone server", "with their own data"]);
 

@@ -17,7 +17,7 @@ use proto::request::ZnodeCounters;
 use serde_json::{Value, json};
 
 use super::large_values::large_value;
-use crate::{ALL_PERMISSIONS, opcode};
+use crate::{ALL_PERMISSIONS, READ_PERMISSION};
 
 /// The file in a fixture that has the answers of the member.
 pub(super) const REPORT: &str = "report.json";
@@ -29,7 +29,8 @@ const SESSION_TIMEOUT_MS: i32 = 600_000;
 const LONG_TTL_MS: i64 = 30 * 365 * 24 * 3_600_000;
 
 const CREDENTIALS: &[u8] = b"ann:secret";
-const READ_PERMISSION: i32 = 1;
+/// An opcode of ClickHouse Keeper.
+const CREATE_IF_NOT_EXISTS: i32 = 502;
 
 /// Writes a fixture. `CORRAL_WRITE_BACKUP` names a file for a backup of the first run.
 pub(super) fn write_killed_member(fixture: &Path) {
@@ -220,7 +221,7 @@ fn use_feature_levels(ensemble: &Ensemble, client: &mut Connection, root: &str) 
 
     if level >= Some(2) {
         let ensure = |name: &str| Op {
-            opcode: opcode::CREATE_IF_NOT_EXISTS,
+            opcode: CREATE_IF_NOT_EXISTS,
             ..Op::create(&format!("{root}/{name}"), b"", PERSISTENT)
         };
         let (mut keeper, _) = Connection::open(ensemble.keeper_address(1), SESSION_TIMEOUT_MS);

@@ -5,10 +5,9 @@ use harness::{Ensemble, corral_command};
 
 use super::{assert_repaired, options, start, wait_for_status};
 use crate::copies::create;
-use crate::starts::{set_members, start_with};
+use crate::starts::start_with;
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn first_start_completes_once_all_voters_are_started() {
     let mut ensemble = Ensemble::prepare(&options(3));
     [1, 2].into_iter().for_each(|id| ensemble.start_member(id));
@@ -21,7 +20,6 @@ fn first_start_completes_once_all_voters_are_started() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn quorum_returns_with_all_writes_once_the_missing_voters_are_started() {
     let mut ensemble = start(&options(3));
     ensemble.kill(1);
@@ -36,7 +34,6 @@ fn quorum_returns_with_all_writes_once_the_missing_voters_are_started() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn single_server_keeps_its_data_if_its_new_voters_start_empty() {
     let mut ensemble = Ensemble::prepare(&options(3));
     start_with(&mut ensemble, 1, &[]);
@@ -51,7 +48,6 @@ fn single_server_keeps_its_data_if_its_new_voters_start_empty() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn member_with_a_new_disk_gets_its_vote_once_all_voters_are_started() {
     let mut ensemble = start(&options(3));
     [2, 3].into_iter().for_each(|id| ensemble.kill(id));
@@ -67,7 +63,6 @@ fn member_with_a_new_disk_gets_its_vote_once_all_voters_are_started() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn member_with_a_new_disk_gets_its_vote_once_a_lost_voter_is_removed() {
     let remaining = [1, 2, 3, 4];
     let mut ensemble = start(&options(5));
@@ -77,7 +72,7 @@ fn member_with_a_new_disk_gets_its_vote_once_a_lost_voter_is_removed() {
     wait_for_status(&ensemble, 4, &["it has a new log", "those that will not return"]);
 
     for id in remaining {
-        set_members(&ensemble, id, &remaining);
+        ensemble.set_members(id, &remaining);
         ensemble.reload(id);
     }
 
@@ -87,7 +82,6 @@ fn member_with_a_new_disk_gets_its_vote_once_a_lost_voter_is_removed() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn drained_member_serves_again_after_the_drain_is_undone() {
     let ensemble = start(&options(3));
     let server = ensemble.address(1).to_string();

@@ -36,7 +36,6 @@ fn restore_majority(options: EnsembleOptions) -> Ensemble {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn restored_majority_does_not_outvote_a_running_member() {
     let mut ensemble = Ensemble::start_three();
     let snapshots = [1, 2].map(|id| take_snapshot(&mut ensemble, id, "snapshot"));
@@ -56,7 +55,6 @@ fn restored_majority_does_not_outvote_a_running_member() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn copy_from_the_time_of_a_single_server_does_not_outvote_its_ensemble() {
     let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(3));
     start_with(&mut ensemble, 1, &[1]);
@@ -82,7 +80,6 @@ fn copy_from_the_time_of_a_single_server_does_not_outvote_its_ensemble() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn newest_snapshot_that_boots_last_keeps_its_writes_aside_and_serves_the_tree_of_the_others() {
     // With a short log, the leader has long since purged the entries at which the logs diverge.
     let short_log = EnsembleOptions::members(3).with_config_line("snapCount=10\ncorral.logKeep=1");
@@ -111,7 +108,6 @@ fn newest_snapshot_that_boots_last_keeps_its_writes_aside_and_serves_the_tree_of
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn diverged_logs_show_everywhere_until_a_majority_repairs_them() {
     // An election during the snapshots would give member 3 a term that member 1 does not exceed.
     let mut ensemble = restore_majority(EnsembleOptions::members(3).with_slow_elections());
@@ -143,7 +139,6 @@ fn diverged_logs_show_everywhere_until_a_majority_repairs_them() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn last_write_of_an_idle_ensemble_is_kept_aside_and_can_be_served_again() {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_admin());
     let mut client = ensemble.open(3);
@@ -185,7 +180,6 @@ fn diverged_directory(ensemble: &Ensemble, id: usize) -> PathBuf {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn session_ids_differ_after_all_disks_were_restored() {
     let mut server = Ensemble::start(&EnsembleOptions::members(1));
     let snapshot = take_snapshot(&mut server, 1, "snapshot");

@@ -7,12 +7,12 @@ use harness::{Ensemble, EnsembleOptions, Load, assert_output, run_corral};
 
 use super::server_lines::{read_config, start_some, wait_for_members};
 use super::{create, exists, force_new_ensemble, wait_for_status};
-use crate::starts::{set_members, start_with};
+use crate::starts::start_with;
 
 const THREE: [usize; 3] = [1, 2, 3];
 
 fn reload_with(ensemble: &mut Ensemble, id: usize, members: &[usize]) {
-    set_members(ensemble, id, members);
+    ensemble.set_members(id, members);
     ensemble.reload(id);
 }
 
@@ -76,7 +76,7 @@ fn removed_id_returns_at_a_new_address() {
 
     ensemble.clear_data(3);
     for id in THREE {
-        set_members(&ensemble, id, &THREE);
+        ensemble.set_members(id, &THREE);
         take_spare_address(&ensemble, id, 3);
     }
     ensemble.start_member(3);
@@ -100,7 +100,7 @@ fn status_names_each_obstacle_to_a_change_until_its_advice_has_completed_it() {
     let mut ensemble = start_some(4, &THREE);
     ensemble.kill(3);
 
-    set_members(&ensemble, 1, &new);
+    ensemble.set_members(1, &new);
     wait_for_status(&ensemble, 2, &["Member 1 has not reloaded its server lines", "Reload these members"]);
     ensemble.reload(1);
     wait_for_status(

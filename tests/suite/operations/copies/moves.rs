@@ -57,7 +57,6 @@ fn original_and_copy() -> (Ensemble, Ensemble) {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn stopped_ensemble_moves_by_its_files_after_a_reconfig() {
     let (_original, mut moved) = original_and_copy();
 
@@ -74,7 +73,6 @@ fn stopped_ensemble_moves_by_its_files_after_a_reconfig() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn copied_disks_leave_the_original_alone() {
     let (mut original, mut copied) = original_and_copy();
     // The configurations of the copies do not even list member 3.
@@ -98,7 +96,6 @@ fn copied_disks_leave_the_original_alone() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn clone_of_a_running_member_is_rejected_and_told_why() {
     let mut original = start();
     let mut clone = prepare();
@@ -114,7 +111,6 @@ fn clone_of_a_running_member_is_rejected_and_told_why() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn published_members_follow_renamed_hosts_that_know_themselves_by_a_wildcard() {
     let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(3));
     for id in ensemble.ids() {
@@ -154,7 +150,6 @@ fn start_with_dynamic_files() -> (Ensemble, Vec<PathBuf>) {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn dynamic_file_of_a_removed_member_does_not_call_it_a_participant() {
     for is_down in [false, true] {
         let (mut ensemble, files) = start_with_dynamic_files();
@@ -176,7 +171,6 @@ fn dynamic_file_of_a_removed_member_does_not_call_it_a_participant() {
 }
 
 #[test]
-#[ignore = "a long procedure: run `make test-integration`"]
 fn dynamic_file_follows_the_members_and_starts_the_member_again() {
     let (mut ensemble, files) = start_with_dynamic_files();
     for (command, role) in [("demote", ":observer"), ("promote", ":participant")] {
