@@ -276,7 +276,8 @@ impl Connection<'_> {
         let mut measured = 0;
         let first_read = traffic.mark_reads();
         context.consensus.read(|machine| {
-            for _ in 0..READS_PER_LOCK_MAX {
+            let mut reads = 0;
+            while reads < READS_PER_LOCK_MAX {
                 if client.must_authenticate {
                     pipeline.reject_unauthenticated(Code::SessionClosedRequireSaslAuth);
                 }
@@ -297,7 +298,7 @@ impl Connection<'_> {
                 calls.preparing_passes = 0;
 
                 let Some((info, request)) = pipeline.take_local_request() else { break };
-                let is_long = request.is_expensive();
+                reads += request.reads();
                 traffic.request_answered(info.xid, info.arrived, machine.last_zxid(), now.into_std());
                 let outcome = answer(machine, client, traffic, settings, info, request, replies);
                 reply_bytes += replies.iter().skip(measured).map(Delivery::estimated_bytes).sum::<usize>();
@@ -309,7 +310,7 @@ impl Connection<'_> {
                     mailbox.close(reason);
                     return;
                 }
-                if reply_bytes >= space || is_long {
+                if reply_bytes >= space {
                     break;
                 }
             }

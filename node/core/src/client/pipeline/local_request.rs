@@ -1,6 +1,7 @@
 //! Defines the requests that a member answers without the log.
 
 use bytes::Bytes;
+use proto::limits::READS_PER_LOCK_MAX;
 use proto::request::{Auth, Read, SetWatches, WatcherType};
 use proto::{Code, Reply, Text};
 
@@ -52,11 +53,13 @@ pub(crate) enum LocalRequest {
 }
 
 impl LocalRequest {
-    /// Returns whether the request may take long, even for a short reply.
-    pub(crate) const fn is_expensive(&self) -> bool {
-        matches!(
-            self,
-            Self::SetWatches(_) | Self::Read(Read::MultiRead(_) | Read::KeeperMultiRead(_) | Read::List(_))
-        )
+    /// Returns as how many reads the request counts toward [`READS_PER_LOCK_MAX`].
+    pub(crate) fn reads(&self) -> usize {
+        match self {
+            Self::Read(Read::MultiRead(reads)) => reads.len().max(1),
+            // These may take long, even for a short reply.
+            Self::SetWatches(_) | Self::Read(Read::KeeperMultiRead(_) | Read::List(_)) => READS_PER_LOCK_MAX,
+            _ => 1,
+        }
     }
 }
