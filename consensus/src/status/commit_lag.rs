@@ -3,6 +3,7 @@
 //! Under load, a position is always a little behind. So it is given a *target*, the commit index at
 //! one moment, and is in sync if it reaches that target within `syncLimit`.
 
+use std::ops::Range;
 use std::time::Duration;
 
 #[cfg(any(test, feature = "simulation"))]
@@ -21,6 +22,8 @@ pub(super) struct CommitLag {
     /// The commit index to reach, and when it was known.
     target: Option<(u64, Instant)>,
     pace: Pace,
+    /// From the start of this process's last pause until it has read what arrived meanwhile.
+    last_pause: Option<Range<Instant>>,
 }
 
 impl CommitLag {
@@ -28,10 +31,25 @@ impl CommitLag {
         self.pace
     }
 
+    /// Requires the position to catch up again.
+    pub(super) fn reset(&mut self) {
+        self.target = None;
+        self.pace = Pace::default();
+    }
+
+    /// Records a pause of this process that began at `began`. A commit index that becomes known in
+    /// the next `wake_up_time` may be as old as that.
+    pub(super) fn record_pause(&mut self, began: Instant, wake_up_time: Duration) {
+        let unfinished = self.last_pause.take().filter(|last| last.contains(&began));
+        self.last_pause = Some(unfinished.map_or(began, |last| last.start)..Instant::now() + wake_up_time);
+    }
+
     /// Records the position and the commit index at this moment.
     pub(super) fn update(&mut self, position: Option<u64>, committed: u64, sync_limit: Duration) {
         let now = Instant::now();
-        let (target, since) = *self.target.get_or_insert((committed, now));
+        let pause = self.last_pause.as_ref().filter(|pause| pause.contains(&now));
+        let next_target = (committed, pause.map_or(now, |pause| pause.start));
+        let (target, since) = *self.target.get_or_insert(next_target);
         let is_late = now.duration_since(since) > sync_limit;
         #[cfg(any(test, feature = "simulation"))]
         let is_late = is_late && !is_injected(Bug::LagIgnored);
@@ -50,7 +68,7 @@ impl CommitLag {
         };
 
         // Without a backlog there is no target, so that idle time does not count.
-        self.target = (position < Some(committed)).then_some((committed, now));
+        self.target = (position < Some(committed)).then_some(next_target);
     }
 
     /// Records that the commit index is unknown at this moment. A position cannot get in sync
@@ -122,6 +140,33 @@ mod tests {
 
         lag.update(Some(5), 7, limit);
         assert_eq!(lag.pace(), Lagging);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn pause_counts_toward_the_lag_that_it_has_hidden() {
+        let limit = Duration::from_secs(10);
+        let paces_after_pause = async |seconds| {
+            let mut lag = CommitLag::default();
+            lag.update(Some(5), 5, limit);
+            let began = Instant::now();
+            tokio::time::advance(Duration::from_secs(seconds)).await;
+            lag.record_pause(began, Duration::from_secs(1));
+
+            // The first message after the pause is an old one. Entries arrive only at the end.
+            let mut paces = Vec::new();
+            for (seconds, position, committed) in
+                [(0, 6, 6), (0, 6, 90), (3, 6, 90), (0, 90, 90), (9, 90, 99)]
+            {
+                tokio::time::advance(Duration::from_secs(seconds)).await;
+                lag.update(Some(position), committed, limit);
+                paces.push(lag.pace());
+            }
+            paces
+        };
+
+        assert_eq!(paces_after_pause(2).await, [InSync; 5]);
+        assert_eq!(paces_after_pause(8).await, [InSync, InSync, Lagging, InSync, InSync]);
+        assert_eq!(paces_after_pause(60).await, [InSync, Lagging, Lagging, InSync, InSync]);
     }
 
     #[tokio::test(start_paused = true)]

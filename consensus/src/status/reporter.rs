@@ -170,6 +170,10 @@ impl StatusReporter {
 
         // Reports come several times within `silence_max`, unless this member itself was paused.
         let was_paused = observations.reported_at.elapsed() > self.silence_max(metrics);
+        // Nothing is committed without the leader, so its pause hides no lag.
+        if was_paused && quorum.is_none() {
+            observations.own_lag.record_pause(observations.reported_at, self.silence_max(metrics));
+        }
         observations.reported_at = Instant::now();
         let explained = view.map_err(|cause| if was_paused { NoLeader::Paused } else { cause });
         observations.leader_log.update(explained, quorum.and_then(|quorum| quorum.heard_at()));
@@ -177,13 +181,13 @@ impl StatusReporter {
         // This member must catch up in each term, because a new leader may have a diverged log.
         if observations.term != metrics.current_term {
             observations.term = metrics.current_term;
-            observations.own_lag = CommitLag::default();
+            observations.own_lag.reset();
             observations.in_sync_since = Instant::now();
         }
         match view {
             Ok(_) => self.update_own_lag(observations, metrics),
             // The ensemble may continue without this member, so it must catch up again.
-            Err(_) => observations.own_lag = CommitLag::default(),
+            Err(_) => observations.own_lag.reset(),
         }
 
         let mut status = self.own_status(view.ok(), observations.own_lag.pace(), metrics);
