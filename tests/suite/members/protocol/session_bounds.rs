@@ -43,7 +43,8 @@ fn lock_of_a_dead_client_ends_although_the_leader_keeps_changing() {
 
 #[test]
 fn each_connection_closes_by_its_own_timeout() {
-    let ensemble = Ensemble::start(&options(3).with_relays());
+    // Every connection closes after `syncLimit` ticks, which must outlast the short timeout.
+    let ensemble = Ensemble::start(&options(3).with_relays().with_config_line("syncLimit=40"));
     let member = ensemble.follower();
     let (mut long, _) = Connection::open(ensemble.address(member), LONG_MS);
     let (mut short, _) = Connection::open(ensemble.address(member), 14_000);
