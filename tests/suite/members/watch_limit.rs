@@ -78,8 +78,9 @@ fn watches_of_many_caches_stop_no_write() {
 
     let mut clients: Vec<_> =
         (0..caches).map(|_| Connection::open(ensemble.address(1), TIMEOUT_MS).0).collect();
-    for client in &mut clients {
-        for batch in reads.chunks(500) {
+    // The clients take turns, so that none is silent for its session timeout.
+    for batch in reads.chunks(500) {
+        for client in &mut clients {
             assert!(pipeline(client, batch).unwrap().iter().all(|reply| reply.err == NO_NODE));
         }
     }
