@@ -14,6 +14,7 @@
 
 use std::collections::VecDeque;
 use std::fmt::Display;
+use std::io::ErrorKind;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -185,7 +186,8 @@ impl Client {
 
         if let Err(error) = transferred {
             self.shared.progress().report.disconnects += 1;
-            if self.profile.keeps_connection(self.shared.settings.has_faults) {
+            let may_time_out = error.kind() == ErrorKind::TimedOut && self.has_large_write_before_ping();
+            if self.profile.keeps_connection(self.shared.settings.has_faults) && !may_time_out {
                 self.report(format!("has lost its connection: {error}"));
             }
             drop(link);
@@ -207,6 +209,13 @@ impl Client {
         self.check_last_data(link.reading_since);
         self.link = Some(link);
         Ok(())
+    }
+
+    /// Whether its pings are behind a large write that is itself behind an unanswered request. A
+    /// member that lacks memory for both reads no further, so it cannot answer these pings.
+    fn has_large_write_before_ping(&self) -> bool {
+        let is_large = |(_, op): &(i32, Op)| op.body.len() >= self.shared.settings.value_bytes;
+        self.profile.writes > 0 && self.unanswered.iter().skip(1).any(is_large)
     }
 
     async fn connect(&mut self) -> Result<(), Expired> {
