@@ -75,7 +75,8 @@ fn connection_limits() -> String {
          [memory limit](sizing.md#memory-limit) \
          | the client waits, which slows large writes from another region |\n\
          | time for which a member does not read a connection, for lack of buffer memory \
-         | the session timeout | the connection is closed |\n",
+         | the session timeout | the connection is closed. A client whose pings wait behind its large \
+         requests can time out earlier, and reconnects with its session |\n",
         credentials = size(limits::CREDENTIALS_BYTES_MAX as u64),
         identities = count(limits::IDENTITIES_MAX),
         identity_bytes = size(limits::IDENTITIES_BYTES_MAX as u64),
