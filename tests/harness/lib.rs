@@ -76,6 +76,7 @@ mod size;
 mod stalls;
 pub mod tree;
 pub mod wait;
+pub mod watched_load;
 pub mod watcher;
 pub mod watches;
 pub mod wire;

@@ -2,9 +2,8 @@
 
 use harness::EnsembleOptions;
 use harness::load_check::check_load;
+use harness::watched_load::under_load;
 use harness::{Connection, Ensemble, Load, Op, Packet};
-
-use crate::watched_load::under_load;
 
 /// Number of writing sessions, distributed evenly over the members.
 const SESSIONS: usize = 6;

@@ -10,7 +10,6 @@ mod explain;
 mod graceful_shutdown;
 mod operators;
 mod starts;
-mod watched_load;
 mod znode_commands;
 
 use harness::permissions::{ALL_PERMISSIONS, READ_PERMISSION, WRITE_PERMISSION};

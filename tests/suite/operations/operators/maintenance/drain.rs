@@ -6,6 +6,7 @@
 use harness::connection::ConnectRequest;
 use harness::disk_faults::DiskFault;
 use harness::idle_sessions::{IdleSessionOptions, IdleSessions};
+use harness::watched_load::under_load;
 use harness::watches::ReconnectBehavior;
 use harness::{
     Connection, Ensemble, Op, Watcher, accepts_sessions, corral_command, output_text, run_corral,
@@ -14,7 +15,6 @@ use harness::{
 
 use super::super::{TIMEOUT_MS, create};
 use super::{expect, options};
-use crate::watched_load::under_load;
 
 /// Runs `corral health`. Returns whether it passed, and its output.
 fn health(ensemble: &Ensemble, id: usize, option: Option<&str>) -> (bool, String) {

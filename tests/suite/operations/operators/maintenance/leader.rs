@@ -1,10 +1,10 @@
 //! Tests `corral leader`.
 
 use harness::disk_faults::DiskFault;
+use harness::watched_load::under_load;
 use harness::{Ensemble, EnsembleOptions};
 
 use super::{expect, options};
-use crate::watched_load::under_load;
 
 #[test]
 #[ignore = "a load test: run `make test-integration`"]

@@ -3,18 +3,18 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use harness::load::WriteRecord;
-use harness::load_check::check_load;
-use harness::random_changes::{ROOT, RandomChanges};
-use harness::watches::ReconnectBehavior;
-use harness::{Load, Watcher};
+use crate::load::WriteRecord;
+use crate::load_check::check_load;
+use crate::random_changes::{ROOT, RandomChanges};
+use crate::watches::ReconnectBehavior;
+use crate::{Load, Watcher};
 
 /// Longer than any fault of the tests.
 const TIMEOUT_MS: i32 = 20_000;
 
 /// Calls `maintain` while clients of three members write and watch. Checks that no write, event or
 /// session is lost, and returns the records of the writers.
-pub(crate) fn under_load(addresses: &[SocketAddr], maintain: impl FnOnce(&Load)) -> Vec<WriteRecord> {
+pub fn under_load(addresses: &[SocketAddr], maintain: impl FnOnce(&Load)) -> Vec<WriteRecord> {
     let load = Load::start(addresses, 9);
     let mut changes = RandomChanges::prepare(addresses);
 
