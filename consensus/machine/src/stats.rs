@@ -30,6 +30,13 @@ pub struct StateStats {
     pub state_bytes: u64,
 }
 
+impl StateStats {
+    /// Estimated memory of everything that is stored and travels in a snapshot, in bytes.
+    pub const fn total_bytes(&self) -> u64 {
+        self.state_bytes + self.watches_bytes + self.history_bytes
+    }
+}
+
 impl Machine {
     /// Whether no client has ever changed a znode. Sessions and the member list do not count.
     pub fn is_unwritten(&self) -> bool {

@@ -148,8 +148,8 @@ fn manage_disk_space(node: &RaftNode) -> impl Future<Output = ()> + use<> {
     let store = node.store.clone();
     let replica = node.replica.clone();
 
+    let reclaiming = reclaim_space(store.clone(), disk_space.clone(), replica.clone());
     let state_bytes = move || replica.read(|machine| machine.state_bytes() + machine.watch_bytes());
-    let reclaiming = reclaim_space(store.clone(), disk_space.clone(), state_bytes.clone());
     let collecting = collect_garbage(store.clone(), disk_space.clone());
     let state_size = move || StateSize { bytes: state_bytes(), compaction_bytes: store.compaction_bytes() };
 

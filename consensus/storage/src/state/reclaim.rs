@@ -13,6 +13,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use machine::Machine;
 use proto::limits::DISK_CHECK_INTERVAL;
 use runtime::Fault;
 use tokio::time::{Instant, sleep};
@@ -21,6 +22,7 @@ use tracing::info;
 use super::StateStore;
 use super::database::Database;
 use crate::disk_space::DiskSpace;
+use crate::replica::Replica;
 
 /// The least garbage that is worth a pass, in the units of `SpaceGuard::unit`. It is half of what a
 /// low disk must free to recover.
@@ -30,8 +32,8 @@ const GARBAGE_UNITS_MIN: u64 = 4;
 /// a backup was still reading the records or the disk was full.
 const REPEAT_AFTER: Duration = Duration::from_secs(10);
 
-/// Runs until the store closes. `state_bytes` returns the size of the state in memory.
-pub async fn reclaim_space(store: StateStore, disk_space: Arc<DiskSpace>, state_bytes: impl Fn() -> u64) {
+/// Runs until the store closes.
+pub async fn reclaim_space(store: StateStore, disk_space: Arc<DiskSpace>, replica: Arc<Replica>) {
     let garbage_min = GARBAGE_UNITS_MIN * disk_space.state.unit();
     // The largest size of the state since the last pass began.
     let mut peak = 0;
@@ -43,11 +45,15 @@ pub async fn reclaim_space(store: StateStore, disk_space: Arc<DiskSpace>, state_
             sleep(DISK_CHECK_INTERVAL).await;
         }
 
-        let live = state_bytes();
+        // Each deletion adds to the history, which would hide that the state has shrunk.
+        let stats = replica.read(Machine::stats);
+        let live = stats.state_bytes + stats.watches_bytes;
         peak = peak.max(live);
         let is_urgent = disk_space.is_low();
-        // While the disk has room, only bloated blob files are worth a new pass.
-        if pass.is_done() && !is_urgent && blob_bytes(&store).await < 2 * (live + garbage_min) {
+        // While the disk has room, only bloated blob files are worth a new pass. They also hold
+        // the history of multis and of long paths, which is no garbage.
+        if pass.is_done() && !is_urgent && blob_bytes(&store).await < 2 * (stats.total_bytes() + garbage_min)
+        {
             continue;
         }
 

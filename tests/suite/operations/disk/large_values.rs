@@ -4,6 +4,7 @@ use std::fs;
 
 use harness::op::flags::PERSISTENT;
 use harness::{Connection, Ensemble, EnsembleOptions, Op, wait};
+use proto::limits::DISK_CHECK_INTERVAL;
 
 use super::{TIMEOUT_MS, check_recovery, flip_bit, start_with_znodes};
 
@@ -89,6 +90,22 @@ fn space_of_deleted_values_returns_without_further_writes() {
         client.succeed(&Op::delete(path));
     }
     wait::until("the state had shrunk", || (state_bytes(&ensemble) < 250 * VALUE_BYTES).then_some(()));
+}
+
+/// The history of long paths is stored like large values, and outlives their znodes.
+#[test]
+fn history_in_blob_files_is_not_taken_for_garbage() {
+    let (ensemble, mut client) = start();
+    for number in 0..300 {
+        let mut random = fastrand::Rng::with_seed(number);
+        let path =
+            String::from_iter(['/'].into_iter().chain((0..VALUE_BYTES).map(|_| random.alphanumeric())));
+        client.succeed_all([Op::create(&path, b"", PERSISTENT), Op::delete(&path)]);
+    }
+
+    wait::until("the state had the history", || (state_bytes(&ensemble) > 400 * VALUE_BYTES).then_some(()));
+    let compacted = || ensemble.log(1).contains("state compacted").then_some(());
+    assert_eq!(wait::within(4 * DISK_CHECK_INTERVAL, compacted), None);
 }
 
 #[test]
