@@ -40,10 +40,6 @@ use crate::peer::Peers;
 /// Upper limit for [`LogCompaction::purge_threshold`], however rarely the state is flushed.
 const PURGE_THRESHOLD_MAX: u64 = 10_000;
 
-/// A byte of the log takes about this many times as long to apply as a byte of the state takes to
-/// transfer, by the estimate of its memory. That is the figure for small writes, the worst case.
-const REPLAY_COST_FACTOR: u64 = 8;
-
 /// Pause after a flush of the state, in which the followers receive the entries that it covers. A
 /// log that exceeds its size limit does not wait for this.
 const FLUSH_PAUSE: Duration = Duration::from_millis(200);
@@ -76,11 +72,11 @@ impl LogCompaction {
         // What openraft calls building a snapshot is a flush of the state.
         let mut flushes = self.node.raft.watch_snapshot_progress();
         let mut requested_end = 0;
-        let mut replay_bytes_max = self.replay_bytes_max();
+        let mut snapshot_bytes = self.snapshot_bytes();
 
         loop {
             self.limit_size().await?;
-            requested_end = self.limit_entries(requested_end, replay_bytes_max).await?;
+            requested_end = self.limit_entries(requested_end, snapshot_bytes).await?;
 
             let flushed = async {
                 let changed = flushes.changed().await;
@@ -94,8 +90,8 @@ impl LogCompaction {
                 // A low disk lowers the limit, and the end of a transfer releases entries.
                 () = metronome.next_beat(DISK_CHECK_INTERVAL) => {
                     // Only here, so that no rate of writes causes more flushes than beats.
-                    replay_bytes_max = self.replay_bytes_max();
-                    if self.log.purge_target(replay_bytes_max) > self.purgeable() {
+                    snapshot_bytes = self.snapshot_bytes();
+                    if self.purge_target_by_cost(snapshot_bytes) > self.purgeable() {
                         self.node.raft.trigger().snapshot().await?;
                     }
                 }
@@ -103,18 +99,21 @@ impl LogCompaction {
         }
     }
 
-    /// The size of the log whose replay takes about as long as a snapshot.
-    fn replay_bytes_max(&self) -> u64 {
-        let stats = self.node.replica.read(Machine::stats);
-        let snapshot_bytes = stats.state_bytes + stats.watches_bytes + stats.history_bytes;
-        REPLAY_BYTES_MIN.max(snapshot_bytes / REPLAY_COST_FACTOR)
+    /// The position up to which the log must be purged because a snapshot of this size would be
+    /// quicker than a replay.
+    fn purge_target_by_cost(&self, snapshot_bytes: u64) -> Option<LogId> {
+        self.log.purge_target_by_cost(snapshot_bytes).min(self.log.purge_target(REPLAY_BYTES_MIN))
+    }
+
+    fn snapshot_bytes(&self) -> u64 {
+        self.node.replica.read(Machine::stats).total_bytes()
     }
 
     /// Purges all entries but the newest ones, as soon as there are enough of them.
     ///
     /// `requested_end` is the index of the first entry that the previous request has kept. Returns
     /// its new value.
-    async fn limit_entries(&self, requested_end: u64, replay_bytes_max: u64) -> Result<u64, Stopped> {
+    async fn limit_entries(&self, requested_end: u64, snapshot_bytes: u64) -> Result<u64, Stopped> {
         let (durable, purged) = {
             // Read in place: the metrics change all the time, and copying them is expensive.
             let metrics = self.node.raft.metrics();
@@ -126,7 +125,7 @@ impl LogCompaction {
         // the id of the entry at `held`, to check that they follow its snapshot.
         let held = self.peers.holds().lowest_index().unwrap_or(u64::MAX);
         let by_count = next_index(durable).saturating_sub(self.retention.keep);
-        let by_cost = next_index(self.log.purge_target(replay_bytes_max).min(durable));
+        let by_cost = next_index(self.purge_target_by_cost(snapshot_bytes).min(durable));
         let end = by_count.max(by_cost).min(held);
 
         // A purge by cost frees half of the log, however few entries that is.

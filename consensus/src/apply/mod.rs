@@ -16,10 +16,11 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use futures_util::{Stream, StreamExt};
-use machine::{Action, Command, FeatureLevel};
+use machine::{Action, Command, FeatureLevel, Operation};
 use openraft::entry::RaftEntry;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
+use proto::request::Write;
 use proto::{MemberId, limits};
 use runtime::Fault;
 use runtime::clock;
@@ -247,6 +248,9 @@ impl Applier {
         }
 
         (self.on_applied)(progress.applied);
+        if let Some(last) = progress.applied {
+            self.log.applied(last, commands.iter().map(count_operations).sum());
+        }
         self.advance(progress);
         for responder in responders {
             responder.send(());
@@ -260,6 +264,17 @@ impl Applier {
             self.digests.marker_applied(marker, applied.index(), &self.store).await?;
         }
         Ok(())
+    }
+}
+
+/// Each operation of a multi, and each change of a watch update, costs about as much as a write.
+fn count_operations(command: &Command) -> u64 {
+    match &command.action {
+        Action::Write { operation: Operation { write: Some(Write::Multi(writes)), .. }, .. } => {
+            writes.len() as u64
+        }
+        Action::UpdateWatches { changes, .. } => changes.len() as u64 + 1,
+        _ => 1,
     }
 }
 

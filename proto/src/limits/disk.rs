@@ -13,6 +13,10 @@ use std::time::Duration;
 /// At the limit: older entries are read from disk, and new ones wait until the disk has caught up.
 pub const LOG_CACHE_BYTES_MAX: usize = 4 << 20;
 
+/// That cache may grow by this factor to keep the entries that are not applied yet.
+/// At the limit: each read waits for the older ones, because it cannot tell what they change.
+pub const UNAPPLIED_CACHE_FACTOR: usize = 4;
+
 /// Jobs that the log writer combines into one synced write, and jobs queued for it.
 /// At the limit: Raft waits.
 pub const LOG_JOBS_PER_SYNC_MAX: usize = 4_096;
@@ -93,9 +97,13 @@ pub const FULL_DISK_BACKLOG_BYTES_MAX: usize = 64 << 20;
 pub const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Bytes of log that may be kept for returning members, however small the state is. Beside a larger
-/// state, the limit is an eighth of its estimated memory.
+/// state, the limit is the log whose replay costs as much as a snapshot.
 /// Beyond it: the older half is purged, and a member that needs it receives a snapshot.
 pub const REPLAY_BYTES_MIN: u64 = 16 << 20;
+
+/// The cost of replaying one operation besides its bytes: a snapshot transfers this much of the
+/// state's estimated memory in the same time.
+pub const REPLAY_OPERATION_BYTES: u64 = 1 << 10;
 
 /// Time for which a leader's disk may be low, unless half of its reserve is used up.
 /// On timeout: it transfers its leadership to a voter that has space.

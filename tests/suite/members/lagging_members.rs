@@ -11,9 +11,11 @@ use harness::codes::{CREATED, DATA_CHANGED};
 use harness::connection::{ConnectRequest, Reply};
 use harness::load::WriteRecord;
 use harness::load_check::check_load;
+use harness::op::flags::PERSISTENT;
 use harness::watcher::{ReceivedEvent, Watcher};
 use harness::watches::ReconnectBehavior;
 use harness::{Connection, Ensemble, EnsembleOptions, Load, Op, wait};
+use proto::limits::DISK_CHECK_INTERVAL;
 
 /// Longer than any fault of these tests.
 const TIMEOUT_MS: i32 = 30_000;
@@ -122,6 +124,27 @@ fn missing_events(records: &[WriteRecord], received: &[ReceivedEvent]) -> Vec<St
 fn short_absence_is_caught_up_from_the_log_without_disturbance() {
     // ZooKeeper loses events of persistent watches.
     assert!(!receives_snapshot_after_downtime(&EnsembleOptions::corral(3), false));
+}
+
+#[test]
+#[ignore = "a load test: run `make test-integration`"]
+fn follower_that_has_missed_some_large_values_receives_no_snapshot() {
+    let mut ensemble = Ensemble::start(&EnsembleOptions::corral(3).with_slow_elections());
+    let (leader, follower) = (ensemble.wait_for_leader(), ensemble.follower());
+    let mut writer = ensemble.open(leader);
+    let value = vec![7; 500_000];
+    writer.succeed_all((0..160).map(|number| Op::create(&format!("/{number}"), &value, PERSISTENT)));
+    ensemble.open(follower).succeed(&Op::sync("/"));
+
+    // The follower misses 25 of 80 MB. Then the log is larger than the tree, and must be purged.
+    ensemble.stop(follower);
+    writer.succeed_all((0..50).map(|number| Op::set_data(&format!("/{number}"), &value, -1)));
+    ensemble.wait_for_metric_in(leader, COMPACTED, 50..);
+    std::thread::sleep(2 * DISK_CHECK_INTERVAL);
+
+    ensemble.start_and_wait(follower);
+    assert_eq!(ensemble.open(follower).call(&Op::exists("/49", false)).stat().version, 1);
+    assert!(!ensemble.log(follower).contains(SNAPSHOT_INSTALLED));
 }
 
 #[test]

@@ -13,6 +13,8 @@ use std::ops::Range;
 
 use openraft::entry::RaftEntry;
 
+use proto::limits::UNAPPLIED_CACHE_FACTOR;
+
 use super::record;
 use super::size::LogSize;
 use crate::raft::types::{Entry, LogId};
@@ -38,6 +40,8 @@ pub(super) struct EntryCache {
     /// Size of `entries`. Above `bytes_max`, the oldest saved entries are evicted.
     bytes: usize,
     bytes_max: usize,
+    /// Entries from this index on stay for longer, because reads must know what they change.
+    first_unapplied: u64,
     /// The ticket of the last append that is on disk.
     saved: Ticket,
     /// Appends that are not yet on disk, with their bytes and their last entry.
@@ -64,6 +68,7 @@ impl EntryCache {
             entries: VecDeque::new(),
             bytes: 0,
             bytes_max,
+            first_unapplied: u64::MAX,
             saved: 0,
             unsaved: VecDeque::new(),
             unsaved_bytes: 0,
@@ -105,6 +110,18 @@ impl EntryCache {
     /// has no more than `bytes_max`.
     pub(super) fn purge_target(&self, bytes_max: u64) -> Option<LogId> {
         self.log_size.purge_target(bytes_max)
+    }
+
+    /// The same for the cost of a replay.
+    pub(super) fn purge_target_by_cost(&self, cost_max: u64) -> Option<LogId> {
+        self.log_size.purge_target_by_cost(cost_max)
+    }
+
+    /// Records that the entries up to `index` are applied, and the operations of the newest ones.
+    pub(super) fn applied(&mut self, index: u64, operations: u64) {
+        self.log_size.add_operations(index, operations);
+        self.first_unapplied = index + 1;
+        self.evict();
     }
 
     /// Adds entries, which follow the last one. They are on disk when `ticket` is saved. Returns
@@ -193,7 +210,12 @@ impl EntryCache {
     /// Drops the oldest entries while the cache is too large, but only those that are on disk.
     fn evict(&mut self) {
         while self.bytes > self.bytes_max {
-            let Some(cached) = self.entries.pop_front_if(|cached| cached.ticket <= self.saved) else { break };
+            let keeps_unapplied = self.bytes / UNAPPLIED_CACHE_FACTOR <= self.bytes_max;
+            let may_go = |cached: &mut CachedEntry| {
+                cached.ticket <= self.saved
+                    && (cached.entry.index() < self.first_unapplied || !keeps_unapplied)
+            };
+            let Some(cached) = self.entries.pop_front_if(may_go) else { break };
             self.bytes -= cached.bytes;
         }
     }
@@ -238,6 +260,22 @@ mod tests {
         let (on_disk, in_memory) = cache.read(1..6, usize::MAX);
         assert_eq!(on_disk, 1..4);
         assert_eq!(indexes(&in_memory), [4, 5]);
+    }
+
+    #[test]
+    fn unapplied_entries_stay_for_longer_but_not_without_limit() {
+        let mut cache = EntryCache::new(None, None, 2 * ONE);
+        cache.applied(0, 0);
+        cache.append((0..8).map(|index| entry(1, index)), 1);
+        cache.saved(1);
+        assert_eq!(cache.read(0..99, usize::MAX).0, 0..1);
+
+        cache.append((8..20).map(|index| entry(1, index)), 2);
+        cache.saved(2);
+        assert_eq!(cache.read(0..99, usize::MAX).0, 0..12);
+
+        cache.applied(19, 0);
+        assert_eq!(cache.read(0..99, usize::MAX).0, 0..18);
     }
 
     #[test]

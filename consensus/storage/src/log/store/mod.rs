@@ -238,6 +238,17 @@ impl LogStore {
         self.cache.entries.lock().purge_target(bytes_max)
     }
 
+    /// The same for the cost of a replay, in the bytes of a snapshot that would take as long.
+    pub fn purge_target_by_cost(&self, cost_max: u64) -> Option<LogId> {
+        self.cache.entries.lock().purge_target_by_cost(cost_max)
+    }
+
+    /// Records that the entries up to `last` are applied. Those since the previous call had this
+    /// many operations.
+    pub fn applied(&self, last: LogId, operations: u64) {
+        self.cache.entries.lock().applied(last.index(), operations);
+    }
+
     /// Returns when [`purge_target`](Self::purge_target) may have changed.
     pub async fn wait_for_growth(&self) {
         self.cache.growth.notified().await;
