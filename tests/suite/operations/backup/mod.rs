@@ -248,6 +248,18 @@ fn backup_format_1_is_restored() {
 }
 
 #[test]
+fn backup_of_release_0_1_0_is_restored() {
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("data/fixtures/backup-0.1.0");
+    let checked = run_corral(&["restore", "--check", file.to_str().unwrap()]);
+    assert_eq!(value_after(&checked, "digest"), "fdc3efa268ac8f50, verified");
+
+    let mut cluster = AdminEnsemble::prepare(&EnsembleOptions::corral(1));
+    cluster.restore_all(&file, &[]);
+    cluster.ensemble.start_all();
+    cluster.ensemble.open(1).succeed(&Op::get_data("/in-state/data", false));
+}
+
+#[test]
 fn member_without_a_leader_gives_only_backups_marked_as_stale() {
     let scratch = tempfile::tempdir().unwrap();
     let file = scratch.path().join("backup");

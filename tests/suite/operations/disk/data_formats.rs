@@ -19,7 +19,7 @@ use super::znode_data;
 
 /// The killed members, each named after its release. The report in each directory has what that
 /// release itself answered just before it was killed.
-const KILLED: [&str; 8] = [
+const KILLED: [&str; 9] = [
     // Feature level 0.
     "killed-dd4e824",
     // Feature level 1.
@@ -33,6 +33,8 @@ const KILLED: [&str; 8] = [
     "killed-162448b",
     "killed-941aa47",
     "killed-0fde538",
+    // Feature level 4.
+    "killed-0.1.0",
 ];
 
 /// The stopped members, each with its zxid and digest. The state and the log have format numbers of
