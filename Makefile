@@ -166,6 +166,11 @@ check-watches: build ## check the caches of real clients, and each event of all 
 	@$(TOOL) client-audit -- $(or $(AUDIT),--events 1000000)
 	@$(TOOL) watch-checker -- $(or $(ARGS),--kills 200)
 
+check-restarts: build ## restart all members in turn, while Java watchers follow a bulk job: 5 minutes (ROUNDS=10)
+	@$(PREPARE) zookeeper
+	@CORRAL_BIN=$(BUILT) CORRAL_ROUNDS=$(or $(ROUNDS),10) cargo test --locked --test third_party -- \
+		--nocapture clients::restarts
+
 differential: build ## compare all replies with those of ZooKeeper 3.9.5: an hour (ARGS="--seeds 20")
 	@$(PREPARE) zookeeper
 	@$(TOOL) differential -- $(or $(ARGS),--seeds 1000 --requests 1000 --pairs 2)

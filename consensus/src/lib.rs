@@ -413,6 +413,11 @@ impl Consensus {
         sender.push(entry::encode_expiry(id, attachment)).await.is_ok()
     }
 
+    /// The feature level of this member's replica. It takes no lock.
+    pub fn feature_level(&self) -> u32 {
+        self.member.peers.identity().feature_levels.applied()
+    }
+
     /// The newest feature level that all members support; `None` if this member does not lead.
     pub fn supported_feature_level(&self) -> Option<u32> {
         self.member.feature_level_query().supported_by_all()

@@ -44,12 +44,13 @@ step simulate-sessions "$code" "make simulate-sessions SEEDS=2000"
 for simulation in operator two_machines old_copies one_old_log no_restore; do
     step $simulation "$code" "make simulate SEEDS=2000 SIMULATION=$simulation"
 done
-for simulation in recurring overload_costs session_lease every_cache linearizable; do
+for simulation in recurring overload_costs session_lease every_cache linearizable read_waits; do
     step $simulation "$code" "make simulate-sessions SEEDS=2000 SIMULATION=$simulation"
 done
 step log-streams "$code" "make simulate SEEDS=300 SIMULATION=ended_log_stream"
 step check-starts "$code"
 step check-switches "$code"
+step check-restarts "$code"
 step faults "$programs"
 step check-watches "$programs"
 step differential "$programs"

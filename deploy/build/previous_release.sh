@@ -8,7 +8,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-commit=0fde538aa555534e4a5b090c90e49c0d7941ea57
+commit=a0e53e52ed5ce7c7f626f7ad978714bd11ca2aa7
 target=${CARGO_TARGET_DIR:-$PWD/target}
 binary=${CORRAL_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/corral}/corral-${commit:0:7}
 if [ ! -x "$binary" ]; then

@@ -164,8 +164,8 @@ pub struct Watch {
     #[prost(uint64, tag = "5")]
     pub seen: u64,
 }
-/// From feature level 3 on: records how far idle listeners have received all events. Uses no zxid.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+/// From feature level 3 on: records how far watchers have come with their events. Uses no zxid.
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ConfirmEvents {
     /// Lets the proposing member recognise the transaction.
     #[prost(fixed64, tag = "1")]
@@ -175,6 +175,19 @@ pub struct ConfirmEvents {
     /// One for each session.
     #[prost(uint64, repeated, tag = "3")]
     pub zxids: ::prost::alloc::vec::Vec<u64>,
+    /// Without effect below feature level 5.
+    #[prost(message, repeated, tag = "4")]
+    pub sent: ::prost::alloc::vec::Vec<SentDeletions>,
+}
+/// A client was sent the deletions before the change `ordinal` of the transaction `zxid`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SentDeletions {
+    #[prost(sfixed64, tag = "1")]
+    pub session: i64,
+    #[prost(uint64, tag = "2")]
+    pub zxid: u64,
+    #[prost(uint32, tag = "3")]
+    pub ordinal: u32,
 }
 /// One new or removed watch.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -43,9 +43,6 @@ pub struct AppendRequest {
     pub hashed_previous: ::core::option::Option<HashedLogId>,
     #[prost(message, optional, tag = "9")]
     pub hashed_committed: ::core::option::Option<HashedLogId>,
-    /// Always true. Only the previous release reads it.
-    #[prost(bool, tag = "10")]
-    pub knows_abstention: bool,
     /// The number of a heartbeat, which the leader's process uses only once.
     #[prost(uint64, tag = "11")]
     pub number: u64,
@@ -121,9 +118,6 @@ pub struct AppendReply {
     /// The number of the heartbeat that this reply answers.
     #[prost(uint64, tag = "8")]
     pub number: u64,
-    /// True for heartbeats. Only the previous release reads it.
-    #[prost(bool, tag = "9")]
-    pub accepts_stream: bool,
     /// Whether the follower can use `durable`. Not set for heartbeats.
     #[prost(bool, tag = "10")]
     pub commits_early: bool,
@@ -370,7 +364,7 @@ pub struct ReadIndexRequest {
 pub struct ReadIndexReply {
     #[prost(uint64, tag = "1")]
     pub index: u64,
-    /// The number of the query that this reply answers. The previous release does not set it.
+    /// The number of the query that this reply answers.
     #[prost(uint64, tag = "2")]
     pub number: u64,
 }
@@ -411,7 +405,7 @@ pub struct Announcement {
     /// the caller has left behind when it moved.
     #[prost(uint64, repeated, tag = "3")]
     pub edited: ::prost::alloc::vec::Vec<u64>,
-    /// The latest membership in the caller's log. The previous release does not report it.
+    /// The latest membership in the caller's log.
     #[prost(message, optional, tag = "4")]
     pub membership: ::core::option::Option<super::state::StoredMembership>,
 }
@@ -461,9 +455,6 @@ pub struct LogStateReply {
     /// The incarnations on its disk, by member. It rejects lower ones.
     #[prost(btree_map = "uint64, fixed64", tag = "6")]
     pub incarnations: ::prost::alloc::collections::BTreeMap<u64, u64>,
-    /// Always true. Only the previous release reads it.
-    #[prost(bool, tag = "7")]
-    pub requires_incarnation: bool,
     /// Whether it is known to have lost a log with entries that it had acknowledged.
     #[prost(bool, tag = "8")]
     pub lost_entries: bool,
@@ -564,7 +555,7 @@ pub struct DigestReply {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Pace {
-    /// The follower runs the previous release.
+    /// The reply answers no heartbeat.
     Unknown = 0,
     CatchingUp = 1,
     InSync = 2,

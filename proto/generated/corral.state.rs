@@ -119,6 +119,11 @@ pub struct Session {
     /// The number of the last watch update that was applied from the current attachment.
     #[prost(uint64, tag = "11")]
     pub reported: u64,
+    /// From feature level 5 on: the client was sent the deletions before this change of this zxid.
+    #[prost(uint64, tag = "12")]
+    pub sent_zxid: u64,
+    #[prost(uint32, tag = "13")]
+    pub sent_ordinal: u32,
 }
 /// A znode. Its path is in the key.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -34,6 +34,7 @@ pub mod names;
 pub mod op;
 pub mod password;
 pub mod path;
+pub mod release;
 pub mod reply;
 pub mod request;
 pub mod server_line;

@@ -12,7 +12,9 @@ use harness::containers::{root, run_successfully};
 use harness::full_history::{ABSENCE_MS, AbsentWatcher, churn, create};
 use harness::load_check::check_load;
 use harness::op::flags::PERSISTENT;
+use harness::watched_load::under_load;
 use harness::{Ensemble, EnsembleOptions, Load, Op, output_text, run_corral, wait};
+use proto::release::PREVIOUS_RELEASE;
 
 /// Number of writing sessions, distributed evenly over the members.
 const SESSIONS: usize = 9;
@@ -20,14 +22,17 @@ const SESSIONS: usize = 9;
 /// Writes that every session must complete after each step.
 const WRITES_PER_STEP: u64 = 20;
 
+/// The metric with the feature level.
+const LEVEL: &str = "corral_feature_level";
+
 /// The binary of the previous release.
 fn previous() -> Option<PathBuf> {
     Some(run_successfully(&mut Command::new(root().join("deploy/build/previous_release.sh"))).into())
 }
 
-/// Starts three members of the previous release, with this line in their configuration.
-fn start_previous(line: &str) -> Ensemble {
-    let options = EnsembleOptions::members(3).with_admin().with_config_line(line);
+/// Starts three members of the previous release.
+fn start_previous() -> Ensemble {
+    let options = EnsembleOptions::members(3).with_admin();
     let mut ensemble =
         Ensemble::prepare(&options.with_config_line(&format!("maxSessionTimeout={ABSENCE_MS}")));
     for id in ensemble.ids() {
@@ -90,8 +95,7 @@ fn upgrade_and_return(ensemble: &mut Ensemble) -> Load {
 
 #[test]
 fn previous_build_and_this_one_work_together() {
-    // Only the previous release knows this key, and it changes the frames of its log.
-    let mut ensemble = start_previous("corral.overlapSyncs=true");
+    let mut ensemble = start_previous();
     let load = upgrade_and_return(&mut ensemble);
     replace(&mut ensemble, 3, previous());
     ensemble.wait_until_serving();
@@ -117,7 +121,7 @@ fn previous_build_and_this_one_work_together() {
 
 #[test]
 fn level_is_raised_only_without_the_previous_release_and_then_locks_it_out() {
-    let mut ensemble = start_previous("");
+    let mut ensemble = start_previous();
     let load = Load::start(&ensemble.addresses(), SESSIONS);
     replace_all(&mut ensemble, &load, None);
 
@@ -126,29 +130,29 @@ fn level_is_raised_only_without_the_previous_release_and_then_locks_it_out() {
     ensemble.wait_until_serving();
     wait::until("the leader had heard of the previous release", || {
         let (succeeded, text) = run_on(&ensemble, 1, &["level", "raise"]);
-        assert!(!succeeded && text.contains("feature level 3\n"), "{text}");
-        text.contains("member 3 supports only level 3").then_some(())
+        assert!(!succeeded && text.contains("feature level 4\n"), "{text}");
+        text.contains("member 3 supports only level 4").then_some(())
     });
 
     replace(&mut ensemble, 3, None);
     ensemble.wait_until_serving();
     raise_level(&ensemble, 1);
-    ensemble.ids().for_each(|id| ensemble.wait_for_metric(id, "corral_feature_level", 4));
+    ensemble.ids().for_each(|id| ensemble.wait_for_metric(id, LEVEL, 5));
 
     // The previous release refuses the backups and the data.
     let backup = ensemble.directory(1).join("backup");
     assert!(run_on(&ensemble, 1, &["backup", backup.to_str().unwrap()]).0);
     let check = Command::new(previous().unwrap()).args(["restore", "--check"]).arg(backup).output().unwrap();
-    assert!(!check.status.success() && output_text(&check).contains("level 4"), "{}", output_text(&check));
+    assert!(!check.status.success() && output_text(&check).contains("level 5"), "{}", output_text(&check));
     replace(&mut ensemble, 3, previous());
     assert!(!ensemble.wait_for_exit(3).success());
-    ensemble.wait_for_line(3, &["feature level 4"]);
+    ensemble.wait_for_line(3, &["feature level 5"]);
 
     // Without its data, it is refused by the others.
     fs::remove_dir_all(ensemble.directory(3).join("data/log")).unwrap();
     fs::remove_dir_all(ensemble.directory(3).join("data/state")).unwrap();
     ensemble.start_member(3);
-    ensemble.wait_for_line(1, &["this ensemble requires feature level 4"]);
+    ensemble.wait_for_line(1, &["this ensemble requires feature level 5"]);
     load.wait_for_progress(WRITES_PER_STEP);
     assert!(!harness::accepts_sessions(ensemble.address(3)), "it has bootstrapped another ensemble");
 
@@ -160,38 +164,23 @@ fn level_is_raised_only_without_the_previous_release_and_then_locks_it_out() {
 }
 
 #[test]
-fn member_serves_nobody_below_level_3_and_leaves_such_a_level_when_it_leads() {
-    let mut ensemble = start_previous("corral.featureLevelMax=1");
-    let leader = ensemble.wait_for_leader();
-    let upgraded = ensemble.follower();
-    create(ensemble.address(leader), "/kept");
+fn rolling_upgrade_and_raise_lose_no_write_session_or_event() {
+    let mut ensemble = start_previous();
+    ensemble.wait_for_metric(1, LEVEL, PREVIOUS_RELEASE.feature_level.into());
 
-    replace(&mut ensemble, upgraded, None);
-    let address = ensemble.address(upgraded);
-    wait::until("the health check named the way out", || {
-        let health = run_corral(&["health", "--in-sync=own", &address.to_string()]);
-        output_text(&health).contains("corral level raise").then_some(())
+    under_load(&ensemble.addresses(), |load| {
+        replace_all(&mut ensemble, load, None);
+        raise_level(&ensemble, 1);
+        replace_all(&mut ensemble, load, None);
     });
-    assert!(!harness::accepts_sessions(address));
-    ensemble.wait_for_line(upgraded, &["not serving clients", "corral level raise"]);
-    assert!(run_on(&ensemble, upgraded, &["status"]).1.contains("feature level is below 3"));
-    raise_level(&ensemble, leader);
-    ensemble.wait_for_metric(leader, "corral_feature_level", 2);
-
-    ensemble.kill_all();
-    ensemble.ids().for_each(|id| ensemble.set_binary(id, None));
-    ensemble.start_all();
-    for id in ensemble.ids() {
-        assert_eq!(ensemble.open(id).call(&Op::get_data("/kept", false)).err, 0);
-        ensemble.wait_for_metric(id, "corral_feature_level", 3);
-    }
+    ensemble.wait_for_metric(1, LEVEL, 5);
 }
 
 /// The history wraps under the previous release, and goes on wrapping under both builds and levels.
 #[test]
 #[ignore = "fills the history: `make check-packages` runs it"]
 fn full_history_of_the_previous_release_serves_an_absent_watcher() {
-    let mut ensemble = start_previous("");
+    let mut ensemble = start_previous();
     let member = ensemble.address(1);
     let watcher = AbsentWatcher::after_full_history(ensemble.address(2));
     create(member, "/topics/old-build");
@@ -202,7 +191,7 @@ fn full_history_of_the_previous_release_serves_an_absent_watcher() {
     create(member, "/topics/new-level");
     churn(member, 100);
     assert_eq!(ensemble.compare_digests(), Ok(()));
-    ensemble.wait_for_metric(1, "corral_feature_level", 4);
+    ensemble.wait_for_metric(1, LEVEL, 5);
 
     let paths = watcher.missed_paths(ensemble.address(3));
     assert_eq!(paths, ["/topics/old-build", "/topics/new-build", "/topics/new-level"]);

@@ -16,6 +16,7 @@ use crate::command::{
 };
 use crate::config_znode::{PendingReconfig, Reconfiguration};
 use crate::entry_flags::EntryFlags;
+use crate::event_id::ChangeId;
 use crate::history::{History, HistoryLimits};
 use crate::level::{FeatureLevel, Features};
 use crate::outcome::{Applied, Change, EndedSession, Outcome, OverQuota};
@@ -91,7 +92,9 @@ impl Machine {
             Action::UpdateWatches { session, attachment, number, changes, seen } => {
                 (self.update_watches(*session, *attachment, *number, changes, *seen), Effects::default())
             }
-            Action::ConfirmEvents { received, .. } => (self.confirm_events(received), Effects::default()),
+            Action::ConfirmEvents { received, sent, .. } => {
+                (self.confirm_events(received, sent), Effects::default())
+            }
             Action::ExpireZnode { path, never_used_ms } => self.expire_znode(path, *never_used_ms),
             Action::RaiseFeatureLevel { to } => (self.raise_feature_level(*to), Effects::default()),
         };
@@ -177,6 +180,7 @@ impl Machine {
             address: copied(address),
             seen_at_reconnect: SmallVec::new(),
             received: Zxid::ZERO,
+            sent_until: ChangeId::default(),
             last_watch_update: 0,
         });
         assert!(opened, "the id and the connection are new");

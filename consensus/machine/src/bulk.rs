@@ -40,7 +40,7 @@ impl Machine {
             Action::UpdateWatches { session, changes, .. } => {
                 changes.len() + self.watches.fired_count_of(*session)
             }
-            Action::ConfirmEvents { received, .. } => received.len(),
+            Action::ConfirmEvents { received, sent, .. } => received.len() + sent.len(),
             // A new level may go through all sessions and their watches.
             Action::RaiseFeatureLevel { .. } => BULK,
             Action::Open { .. }

@@ -12,6 +12,7 @@ use proto::{
 };
 
 use crate::entry_flags::EntryFlags;
+use crate::event_id::ChangeId;
 use crate::level::FeatureLevel;
 
 /// Milliseconds since the Unix epoch, from the clock of the leader.
@@ -122,13 +123,15 @@ pub enum Action {
         /// fired until then are removed.
         seen: Zxid,
     },
-    /// Records that idle watchers have missed no event, so that a later catch-up need not begin
-    /// before the start of the history. Takes no zxid.
+    /// Records how far watchers have come with their events, before these leave the history. Takes
+    /// no zxid.
     ConfirmEvents {
         /// Lets the proposing member recognize the command when it is applied.
         id: u64,
         /// Sessions, each with the zxid up to which its client has received all events.
         received: Vec<(SessionId, Zxid)>,
+        /// Sessions, each with the change before which its client was sent all deletions.
+        sent: Vec<(SessionId, ChangeId)>,
     },
     /// Publishes the member list, which clients read at `/zookeeper/config`. Takes a zxid, except
     /// for the first list, which is part of the initial state.

@@ -44,6 +44,8 @@ pub struct DeletionLog {
     chunks: VecDeque<Chunk>,
     /// The number of the first chunk.
     first_number: u64,
+    /// The number of deletions in all chunks.
+    len: usize,
     bytes: usize,
 }
 
@@ -75,10 +77,46 @@ impl DeletionLog {
         self.bytes -= last.deletions.bytes();
         Arc::make_mut(&mut last.deletions).push(deletion);
         self.bytes += last.deletions.bytes();
+        self.len += 1;
     }
 
-    /// Forgets the deletions of the oldest chunk.
+    /// Forgets the oldest chunk, but not more than the older half of the log. The newest deletions
+    /// are the ones that a watcher may have lost with its connection.
     pub fn forget_oldest(&mut self) {
+        if !self.shorten_first_chunk(self.len.div_ceil(2)) {
+            self.forget_first_chunk();
+        }
+    }
+
+    /// Forgets the deletions up to `zxid`. A few may stay, if the rest of their chunk is needed.
+    pub(crate) fn forget_until(&mut self, zxid: Zxid) {
+        let end = EventId::first_after(zxid);
+        while let Some(first) = self.chunks.front() {
+            match first.deletions.position(end) {
+                0 => break,
+                all if all == first.deletions.len() => self.forget_first_chunk(),
+                count => {
+                    self.shorten_first_chunk(count);
+                    break;
+                }
+            }
+        }
+    }
+
+    /// Forgets the first `count` deletions of the first chunk. Returns `false`, and changes
+    /// nothing, unless some would remain and fit into a chunk.
+    fn shorten_first_chunk(&mut self, count: usize) -> bool {
+        let has_rest = |first: &&mut Chunk| (1..first.deletions.len()).contains(&count);
+        let Some(first) = self.chunks.front_mut().filter(has_rest) else { return false };
+        let Some(rest) = first.deletions.tail_from(count) else { return false };
+
+        self.bytes = self.bytes - first.deletions.bytes() + rest.bytes();
+        self.len -= count;
+        *first = Chunk { follows: first.deletions.id(count - 1), deletions: Arc::new(rest) };
+        true
+    }
+
+    fn forget_first_chunk(&mut self) {
         // An empty chunk stays behind, to record how far the log has forgotten.
         if self.chunks.len() == 1 {
             self.begin_chunk();
@@ -86,6 +124,7 @@ impl DeletionLog {
         if let Some(oldest) = self.chunks.pop_front() {
             self.first_number += 1;
             self.bytes -= oldest.deletions.bytes();
+            self.len -= oldest.deletions.len();
         }
     }
 
@@ -98,6 +137,23 @@ impl DeletionLog {
     pub(crate) fn forgotten_to(&self) -> EventId {
         let none = EventId { zxid: Zxid::ZERO, ordinal: 0, kind: EventKind::Deleted };
         self.chunks.front().map_or(none, |first| first.follows)
+    }
+
+    /// The number of deletions that it still has.
+    pub(crate) const fn len(&self) -> usize {
+        self.len
+    }
+
+    /// The deletion that the newer half of the log follows, which may be a forgotten one.
+    pub(crate) fn middle(&self) -> EventId {
+        let Some(mut index) = (self.len / 2).checked_sub(1) else { return self.forgotten_to() };
+        for Chunk { deletions, .. } in &self.chunks {
+            match index.checked_sub(deletions.len()) {
+                Some(rest) => index = rest,
+                None => return deletions.id(index),
+            }
+        }
+        self.forgotten_to()
     }
 
     /// The first deletion at or after `place`. Its path is put together in `buffer`.
@@ -129,6 +185,7 @@ impl DeletionLog {
         }
 
         self.bytes += record.deletions.bytes();
+        self.len += record.deletions.len();
         self.chunks.push_back(Chunk { follows: record.follows, deletions: record.deletions.clone() });
         true
     }

@@ -9,6 +9,7 @@
 use proto::{Acl, ClusterId, Zxid};
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::event_id::ChangeId;
 use crate::history::HistoryRecord;
 use crate::level::FeatureLevel;
 use crate::outcome::ChangeKind;
@@ -118,6 +119,12 @@ impl RecordEncoder {
         if (session.received, session.last_watch_update) != (Zxid::ZERO, 0) {
             self.number(session.received.get());
             self.number(session.last_watch_update);
+        }
+        // The same holds for this field below level 5.
+        if session.sent_until != ChangeId::default() {
+            self.tag(1);
+            self.number(session.sent_until.zxid.get());
+            self.number(session.sent_until.ordinal.into());
         }
     }
 

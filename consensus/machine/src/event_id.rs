@@ -33,3 +33,20 @@ impl EventId {
         }
     }
 }
+
+/// Identifies a change of one znode. Its events have the same zxid and ordinal.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ChangeId {
+    /// The transaction.
+    pub zxid: Zxid,
+    /// The number of changes before this one in the transaction.
+    pub ordinal: u32,
+}
+
+impl ChangeId {
+    /// The first change whose znode has its own event at or after `place`.
+    pub fn first_from(place: EventId) -> Self {
+        let is_past_own_event = place.kind == EventKind::ChildrenChanged;
+        Self { zxid: place.zxid, ordinal: place.ordinal + u32::from(is_past_own_event) }
+    }
+}

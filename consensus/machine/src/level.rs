@@ -14,6 +14,8 @@
 
 use std::fmt;
 
+use proto::release::PREVIOUS_RELEASE;
+
 /// A feature level that this build supports. It is never lowered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FeatureLevel(u32);
@@ -25,6 +27,9 @@ impl FeatureLevel {
     /// The oldest level at which members serve clients. The levels before it only replay old logs,
     /// and a leader leaves them at once.
     pub const OLDEST_SERVED: Self = Self(3);
+
+    /// The newest level of the previous release. The rules up to here are frozen.
+    pub const LAST_RELEASED: Self = Self(PREVIOUS_RELEASE.feature_level);
 
     /// The newest level that this build supports.
     pub const NEWEST: Self = Self(LEVELS.len() as u32 - 1);
@@ -48,6 +53,11 @@ impl FeatureLevel {
     /// that is beyond the history then learns of every deletion, or else that it has lost one.
     pub fn logs_deletions(self) -> bool {
         self.features().old_deletions == OldDeletions::Logged
+    }
+
+    /// Whether sessions record [how far they were sent deletions](crate::Session::sent_until).
+    pub fn records_sent_deletions(self) -> bool {
+        self.features().records_sent_deletions
     }
 
     /// The rules of this level.
@@ -87,6 +97,8 @@ pub(crate) struct Features {
     pub(crate) takes_epoch_from_clock: bool,
     /// Whether a write of quota limits that cannot be read is refused.
     pub(crate) checks_quota_limits: bool,
+    /// Whether a session records how far its members have sent it deletions.
+    pub(crate) records_sent_deletions: bool,
 }
 
 /// What becomes of a deletion that leaves the history.
@@ -111,6 +123,7 @@ const LEVEL_0: Features = Features {
     raises_counters: false,
     takes_epoch_from_clock: false,
     checks_quota_limits: false,
+    records_sent_deletions: false,
 };
 const LEVEL_1: Features = Features { member_id_min: 0, ..LEVEL_0 };
 const LEVEL_2: Features = Features { has_keeper_writes: true, ..LEVEL_1 };
@@ -129,8 +142,9 @@ const LEVEL_4: Features = Features {
     checks_quota_limits: true,
     ..LEVEL_3
 };
+const LEVEL_5: Features = Features { records_sent_deletions: true, ..LEVEL_4 };
 
-static LEVELS: [Features; 5] = [LEVEL_0, LEVEL_1, LEVEL_2, LEVEL_3, LEVEL_4];
+static LEVELS: [Features; 6] = [LEVEL_0, LEVEL_1, LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5];
 
 #[cfg(test)]
 mod tests {
@@ -151,6 +165,7 @@ mod tests {
             raises_counters: false,
             takes_epoch_from_clock: false,
             checks_quota_limits: false,
+            records_sent_deletions: false,
         };
         assert_eq!(LEVELS[0], first);
         assert_eq!(LEVELS[1], Features { member_id_min: 0, ..first });
@@ -166,8 +181,18 @@ mod tests {
             raises_counters: true,
             takes_epoch_from_clock: false,
             checks_quota_limits: false,
+            records_sent_deletions: false,
         };
         assert_eq!(LEVELS[3], third);
+        let fourth = Features {
+            old_deletions: OldDeletions::Logged,
+            replicates_all_persistent_watches: true,
+            takes_epoch_from_clock: true,
+            checks_quota_limits: true,
+            ..third
+        };
+        assert_eq!(LEVELS[4], fourth);
+        assert_eq!(PREVIOUS_RELEASE.feature_level, 4, "a released level needs its rules in this test");
     }
 
     /// These limits are equal at all levels. To change one, make it a field of [`Features`].

@@ -85,7 +85,7 @@ pub use config_znode::Reconfiguration;
 pub use deletion_log::{DeletionLog, DeletionScope, DeletionsRecord};
 pub use digest::Digest;
 pub use entry_flags::EntryFlags;
-pub use event_id::EventId;
+pub use event_id::{ChangeId, EventId};
 pub use history::{ChangeAcls, HistoryChange, HistoryLimits, HistoryRecord};
 pub use incremental_map::IncrementalMap;
 pub use inspect::{FoundChange, HistoryCursor};

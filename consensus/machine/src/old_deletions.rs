@@ -1,16 +1,21 @@
 //! Decides what becomes of the deletions that leave the history.
 //!
-//! They enter the [logs](crate::watch::Deletions) of the persistent watches that cover them. Level
-//! 3 has no such logs. It notes only the deletion of a watched znode itself, at each of its
+//! They enter the [logs](crate::watch::Deletions) of the persistent watches that cover them. Most
+//! of them have long reached all those watchers. To find that out for each deletion would take time
+//! for each watcher, so the logs are searched for such deletions only when they are full.
+//!
+//! Level 3 has no such logs. It notes only the deletion of a watched znode itself, at each of its
 //! watches, and a released level keeps its rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use proto::limits::DELETIONS_FREED_DIVISOR;
 use proto::path::ancestors;
-use proto::{EventKind, ZnodePath, Zxid};
+use proto::{EventKind, SessionId, ZnodePath, Zxid};
 use smallvec::SmallVec;
 
 use crate::Machine;
+use crate::command::WatchKind;
 use crate::deletion_log::DeletionScope;
 use crate::event_id::EventId;
 use crate::history::{DroppedDeletion, DroppedDeletions};
@@ -45,7 +50,6 @@ impl Machine {
     }
 
     fn log_deletions(&mut self, dropped: &[DroppedDeletion]) {
-        let bytes_max = self.history.room_for_deletions();
         for deletion in dropped {
             let scopes: SmallVec<[_; 2]> = self.watches.deletions.scopes_of(&deletion.path).collect();
             if scopes.is_empty() || self.is_superseded(deletion) {
@@ -53,11 +57,37 @@ impl Machine {
             }
             let event = WatchEvent { id: deletion.id, path: &deletion.path, acl: deletion.acl.as_ref() };
             scopes.iter().for_each(|scope| self.watches.deletions.push(scope, event));
-            self.watches.deletions.shrink_to(bytes_max);
+            self.limit_deletions();
         }
 
         // The history may have grown.
-        self.watches.deletions.shrink_to(bytes_max);
+        self.limit_deletions();
+    }
+
+    /// Frees memory if the logs are full, beginning with the deletions that no watcher needs.
+    fn limit_deletions(&mut self) {
+        let bytes_max = self.history.room_for_deletions();
+        if self.watches.deletions.bytes() <= bytes_max {
+            return;
+        }
+
+        let confirmed =
+            Vec::from_iter(self.watches.deletions.watches_with_deletions().map(|(path, kind)| {
+                (DeletionScope::Watched(path.clone(), kind), self.confirmed_by_all(path, kind))
+            }));
+        confirmed.iter().for_each(|(scope, zxid)| self.watches.deletions.forget_until(scope, *zxid));
+
+        // The search visits each watcher of each log, so the next one must not follow soon.
+        self.watches.deletions.shrink_to(bytes_max - bytes_max / DELETIONS_FREED_DIVISOR);
+    }
+
+    /// The zxid up to which no watch of this path and kind lacks an event.
+    fn confirmed_by_all(&self, path: &str, kind: WatchKind) -> Zxid {
+        let watches = self.watches.at(path, SessionId::from_wire(i64::MIN));
+        let confirmed = watches
+            .filter(|(_, watch)| watch.kind == kind)
+            .filter_map(|(session, watch)| Some(self.sessions.get(session)?.confirmed().max(watch.set_at)));
+        confirmed.fold(self.globals.last_zxid, Zxid::min)
     }
 
     /// Whether the same clients will hear of a later change at this path. A job that creates and

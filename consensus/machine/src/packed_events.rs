@@ -147,6 +147,18 @@ impl PackedEvents {
         WatchEvent { id: self.id_of(entry), path: buffer, acl }
     }
 
+    /// A chunk with the events from `index` on. `None` if they do not fit, which is possible
+    /// because they may have less in common with the new first path.
+    pub(crate) fn tail_from(&self, index: usize) -> Option<Self> {
+        let mut tail = Self::default();
+        let mut path = String::new();
+        for index in index..self.len() {
+            let event = self.get(index, &mut path);
+            tail.has_room(event.id.zxid).then(|| tail.push(event))?;
+        }
+        Some(tail)
+    }
+
     #[inline]
     fn id_of(&self, entry: &Entry) -> EventId {
         let zxid = Zxid::new(self.first_zxid.get() + u64::from(entry.zxid_offset));

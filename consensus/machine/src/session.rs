@@ -13,6 +13,7 @@ use subtle::ConstantTimeEq;
 
 use crate::changed_keys::ChangedKeys;
 use crate::command::{ConnectionId, PASSWORD_BYTES};
+use crate::event_id::ChangeId;
 use crate::incremental_map::IncrementalMap;
 
 /// Estimated memory of a session: the session, its address, and its slots in both hash tables right
@@ -43,12 +44,20 @@ pub struct Session {
     /// The client has received all events up to this zxid. The zxid that a client sends when it
     /// reconnects may be much older: Java clients count neither events nor pings.
     pub received: Zxid,
+    /// Its members have sent it the deletions before this change. They may not have arrived, so
+    /// this ends no repeats. It only keeps the session from expiring for them.
+    pub sent_until: ChangeId,
     /// The number of the last applied update of its watches over this attachment; 0 before the
     /// first.
     pub last_watch_update: u64,
 }
 
 impl Session {
+    /// The zxid up to which the client has all events, by its members' word or by its own.
+    pub(crate) fn confirmed(&self) -> Zxid {
+        self.seen_at_reconnect.iter().copied().fold(self.received, Zxid::max)
+    }
+
     /// The last zxid that the client had seen when it left an earlier attachment; `None` if that
     /// is not remembered.
     pub(crate) fn seen_when_leaving(&self, attachment: Attachment) -> Option<Zxid> {
@@ -213,6 +222,14 @@ impl Sessions {
     pub(crate) fn raise_received(&mut self, id: SessionId, zxid: Zxid) {
         if let Some(session) = self.sessions.get_mut(&id) {
             session.received = session.received.max(zxid);
+            self.changed.insert(id);
+        }
+    }
+
+    /// Records that a client was sent the deletions before `change`.
+    pub(crate) fn raise_sent_until(&mut self, id: SessionId, change: ChangeId) {
+        if let Some(session) = self.sessions.get_mut(&id) {
+            session.sent_until = session.sent_until.max(change);
             self.changed.insert(id);
         }
     }

@@ -81,6 +81,12 @@ pub enum Bug {
     /// A deletion below a recursive watch is forgotten when it leaves the history, as at feature
     /// level 3.
     OldDeletionsDropped,
+    /// A session expires for a forgotten deletion that its client was sent, but has not confirmed.
+    UnconfirmedCountsAsMissed,
+    /// Every read waits for the end of any session that owns a znode.
+    SessionEndTouchesAllReads,
+    /// No read waits for the end of a session.
+    SessionEndTouchesNoRead,
     /// A session is expired although it was attached again after the decision.
     ExpiryIgnoresAttachment,
     /// A new leader reconciles the membership with the published members before it has applied the
@@ -184,6 +190,7 @@ pub fn altered_command(machine: &Machine, command: &Command) -> Option<Command> 
             }
         }
         Action::UpdateWatches { changes, .. } if bug == Bug::WatchesNotReplicated => changes.clear(),
+        Action::ConfirmEvents { sent, .. } if bug == Bug::UnconfirmedCountsAsMissed => sent.clear(),
         Action::ExpireSession { session, attachment } if bug == Bug::ExpiryIgnoresAttachment => {
             *attachment = machine.session(*session)?.attachment;
         }

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::Election;
 use super::heartbeat_acks::SentHeartbeat;
 use super::quorum_view::{Answer, MemberHealth, QuorumView};
-use crate::raft::progress::{Pace, is_responding, pace_of_log};
+use crate::raft::progress::{Pace, is_responding};
 
 impl Election {
     /// Whether the leader of `term`, elected at `leads_since`, sends heartbeats now.
@@ -86,7 +86,7 @@ impl Election {
         let pace = match self.heartbeat_acks.health(follower, metrics.current_term, silence_max) {
             None => Pace::CatchingUp,
             Some(health) if health.abstains => Pace::CatchingUp,
-            Some(health) => health.pace.unwrap_or_else(|| pace_of_log(metrics, follower)),
+            Some(health) => health.pace,
         };
         is_responding(metrics, follower, silence_max).then_some(pace)
     }

@@ -23,8 +23,8 @@ pub(crate) struct MemberHealth {
     pub(crate) cannot_call: bool,
     /// Whether it is recovering from a lost log, and does not count toward a quorum yet.
     pub(crate) abstains: bool,
-    /// Whether it is in sync; `None` from the previous release.
-    pub(crate) pace: Option<Pace>,
+    /// Whether it is in sync.
+    pub(crate) pace: Pace,
 }
 
 /// The newest answer of one member.

@@ -182,7 +182,7 @@ enum Key {
     Write(SessionId, Attachment, Seq),
     /// A watch update.
     UpdateWatches(SessionId, Attachment, u64),
-    /// The progress of idle watchers.
+    /// The progress of watchers.
     ConfirmEvents(u64),
     /// The expiry of a session that has lost events.
     ExpireSession(SessionId, Attachment),

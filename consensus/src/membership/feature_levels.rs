@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use machine::{Applied, Command, FeatureLevel, Machine, Outcome};
 use parking_lot::Mutex;
 use proto::MemberId;
+use proto::release::PREVIOUS_RELEASE;
 use tokio::time::Instant;
 use tracing::info;
 
@@ -22,10 +23,6 @@ use runtime::FeatureLevelConfig;
 use storage::replica::ApplyHook;
 
 use super::processes::CALL_INTERVAL_MAX;
-
-/// The previous release: its commit, and the commit time by which versions are ordered.
-const PREVIOUS_RELEASE: &str = "0fde538a";
-const PREVIOUS_RELEASE_TIME: u64 = 20270105095124;
 
 /// The levels of this member and those that its peers have reported. Clones share them.
 #[derive(Clone, Debug)]
@@ -54,13 +51,10 @@ pub(crate) struct ReportedLevels {
 }
 
 impl ReportedLevels {
-    /// Whether the build is older than the previous release. A build whose commit is unknown has
-    /// the time 0, and is judged by its levels alone.
+    /// Whether the build is older than the previous release. The level matters for a build of that
+    /// release's number whose commit is unknown.
     fn predates_previous_release(&self) -> bool {
-        let time =
-            self.release.split_once("-dev.").and_then(|(_, rest)| rest.split('.').next()?.parse().ok());
-        self.supported < FeatureLevel::OLDEST_SERVED.number()
-            || time.is_some_and(|time| (1..PREVIOUS_RELEASE_TIME).contains(&time))
+        PREVIOUS_RELEASE.is_newer_than(&self.release) || self.supported < PREVIOUS_RELEASE.feature_level
     }
 }
 
@@ -152,9 +146,10 @@ impl FeatureLevels {
 }
 
 fn old_peer_refusal(peer: MemberId) -> String {
+    let previous = PREVIOUS_RELEASE.version;
     format!(
-        "member {peer} runs a version older than {PREVIOUS_RELEASE}: upgrade all members to \
-         {PREVIOUS_RELEASE} first, or stop all of them and upgrade them together"
+        "member {peer} runs a version older than {previous}: upgrade all members to {previous} first, or \
+         stop all of them and upgrade them together"
     )
 }
 
@@ -184,7 +179,7 @@ mod tests {
     fn members_without_a_common_level_refuse_each_other() {
         let levels = FeatureLevels::new(FeatureLevelConfig::default(), &Machine::new());
         let report = |applied, supported| {
-            let levels_of_peer = ReportedLevels { applied, supported, ..ReportedLevels::default() };
+            let levels_of_peer = ReportedLevels { applied, supported, ..levels.own() };
             levels.record(MemberId::new(2), levels_of_peer)
         };
         let newest = FeatureLevel::NEWEST.number();
@@ -203,12 +198,12 @@ mod tests {
         let levels = FeatureLevels::new(FeatureLevelConfig::default(), &Machine::new());
         for (supported, release, is_refused) in [
             (0, "", true),
-            (1, "0.1.0", true),
-            (2, "0.1.0-dev.0.unknown", true),
-            (3, "0.1.0-dev.20270101115430.g162448b9", true),
-            (3, "0.1.0-dev.20270104122355.g941aa47d.dirty", true),
-            (3, "0.1.0-dev.20270105095124.g0fde538a", false),
-            (3, "0.1.0-dev.0.unknown", false),
+            (4, "0.0.9", true),
+            (3, "0.1.0-dev.0.unknown", true),
+            (3, "0.1.0-dev.20270105095124.g0fde538a", true),
+            (4, "0.1.0-dev.20270109120759.g81e0b623", true),
+            (4, "0.1.0-dev.20270109233203.ga0e53e52", false),
+            (4, "0.1.0-dev.0.unknown", false),
             (4, "0.1.0", false),
             (5, "0.2.0-dev.20280101000000.g1a2b3c4d", false),
         ] {
@@ -216,7 +211,7 @@ mod tests {
                 ReportedLevels { supported, release: release.to_owned(), ..ReportedLevels::default() };
             let refusal = levels.record(MemberId::new(2), report).err();
             assert_eq!(levels.old_peer(), refusal);
-            let names_the_way = refusal.map(|text| text.contains("upgrade all members to 0fde538a first"));
+            let names_the_way = refusal.map(|text| text.contains("upgrade all members to 0.1.0 first"));
             assert_eq!(names_the_way, is_refused.then_some(true), "{release}");
         }
     }

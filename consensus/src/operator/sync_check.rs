@@ -19,7 +19,6 @@ use tonic::Code;
 use crate::forward::read_index::ask_leader;
 use crate::node::RaftNode;
 use crate::peer::{Peers, decode_overdue};
-use crate::status::OLD_LEVEL;
 use crate::{NotReadyReason, Status, Work};
 
 /// Longest wait for the leader, and then for the peers.
@@ -77,9 +76,6 @@ pub enum NotInSync {
     /// This member refuses a peer for its age. The text names the way to upgrade.
     #[error("{0}")]
     OldPeer(String),
-    /// The ensemble has a feature level at which this member serves no clients.
-    #[error("{OLD_LEVEL}")]
-    OldLevel,
     /// This member lacks committed entries.
     #[error("this member is catching up")]
     Behind,
@@ -200,9 +196,6 @@ impl SyncCheck {
         }
         if !status.vote_recovered {
             return Err(NotInSync::NoVote);
-        }
-        if status.has_old_level {
-            return Err(NotInSync::OldLevel);
         }
         if !status.recovered {
             return Err(NotInSync::Behind);

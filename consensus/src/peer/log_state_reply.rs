@@ -51,7 +51,6 @@ pub(crate) async fn describe(
         new_log: recovery.new_log(log).into(),
         membership: Some(convert::encode_stored_membership(&membership)),
         incarnations: durable.iter().map(|(member, newest)| (member.get(), newest.0)).collect(),
-        requires_incarnation: true,
         cluster: cluster_id.get().map_or(0, ClusterId::get),
         file_voters: configured_voters.iter().map(|id| id.get()).collect(),
     })

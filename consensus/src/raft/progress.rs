@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use openraft::{Instant as _, RaftMetrics};
 use proto::MemberId;
-use proto::limits;
 use storage::raft::types::TypeConfig;
 
 /// Whether a member has responded to the leader within `silence_max`. `metrics` are the leader's,
@@ -30,11 +29,4 @@ pub(crate) enum Pace {
     InSync,
     /// It has failed to do so.
     Lagging,
-}
-
-/// The pace of a member of the previous release, which reports none. The leader knows only its log.
-pub(crate) fn pace_of_log(metrics: &RaftMetrics<TypeConfig>, member: MemberId) -> Pace {
-    let matched = metrics.replication.as_ref().and_then(|all| *all.get(&member)?).map(|last| last.index());
-    let is_near = matched.map(|index| index + limits::APPEND_ENTRIES_MAX) >= metrics.last_log_index;
-    if is_near { Pace::InSync } else { Pace::CatchingUp }
 }

@@ -17,7 +17,7 @@ use runtime::rng::SimRng;
 pub(super) const LEVELS_RAISED: &str = "feature levels raised";
 
 /// The newest level of the previous build.
-const PREVIOUS: FeatureLevel = FeatureLevel::OLDEST_SERVED;
+const PREVIOUS: FeatureLevel = FeatureLevel::LAST_RELEASED;
 
 /// The build of a simulated member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -131,7 +131,7 @@ impl BuildSchedule {
             newest: build.newest,
             allowed: allowed.number(),
             raise_after,
-            release: "simulated",
+            release: env!("CARGO_PKG_VERSION"),
         }
     }
 }

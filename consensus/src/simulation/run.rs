@@ -32,7 +32,7 @@ const RECOVERY_MAX: Duration = Duration::from_secs(40);
 pub const SESSION_BUGS: [Bug; 1] = [Bug::WatchesNotReplicated];
 
 /// Bugs that only the workload of caches can notice.
-pub const CACHE_BUGS: [Bug; 1] = [Bug::OldDeletionsDropped];
+pub const CACHE_BUGS: [Bug; 2] = [Bug::OldDeletionsDropped, Bug::UnconfirmedCountsAsMissed];
 
 /// The result of a simulation.
 pub struct SimResult {

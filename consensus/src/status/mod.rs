@@ -24,10 +24,6 @@ use crate::recovery::NotReadyReason;
 
 pub(crate) use reporter::StatusReporter;
 
-/// A leader of this release raises such a level at once, so only the previous release keeps it.
-pub(crate) const OLD_LEVEL: &str =
-    "the feature level is below 3: run `corral level raise` on the leader until it shows 3";
-
 /// This member's role in the ensemble.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
@@ -61,8 +57,6 @@ pub struct Status {
     /// Whether this member is in sync: it has applied everything that had been acknowledged when it
     /// last found a leader, and has kept up since. It must not serve clients otherwise.
     pub recovered: bool,
-    /// Whether it would be in sync, but the ensemble's feature level is too old to serve clients.
-    pub has_old_level: bool,
     /// Whether this member has lacked a committed entry for longer than the sync limit.
     pub lagging: bool,
     /// Whether this member's oldest proposal has waited for its leader for longer than the sync
@@ -116,7 +110,6 @@ impl Status {
             Self { lagging: true, .. } => {
                 Some("committed entries have not arrived or not been applied within syncLimit")
             }
-            Self { has_old_level: true, .. } => Some(OLD_LEVEL),
             Self { recovered: false, .. } => Some("catching up with the leader"),
             Self { has_stuck_proposal: true, .. } => {
                 Some("a write of its clients has not been committed within syncLimit")

@@ -19,19 +19,18 @@ use openraft::{RaftMetrics, ServerState};
 use proto::MemberId;
 #[cfg(any(test, feature = "simulation"))]
 use runtime::injected_bugs::{Bug, is_injected};
-use runtime::log_limiter::LogLimiter;
 use runtime::watch_channel;
 use storage::lineage::Differences;
 use storage::log::LogStore;
 use storage::offline::Restart;
 use storage::raft::types::{LogId, StoredMembership, TypeConfig};
 use tokio::time::Instant;
-use tracing::{error, warn};
+use tracing::error;
 
 use super::commit_lag::CommitLag;
 use super::follower_progress::FollowerProgress;
 use super::leader_log::{KnownLeader, LeaderLog, NoLeader};
-use super::{OLD_LEVEL, Role, Status};
+use super::{Role, Status};
 use crate::apply::{ApplyFailure, Raft};
 use crate::election::Election;
 use crate::election::leadership::RoleChanges;
@@ -82,7 +81,6 @@ struct Observations {
     followers: BTreeMap<MemberId, FollowerProgress>,
     reported_at: Instant,
     leader_log: LeaderLog,
-    log_limiter: LogLimiter<()>,
     /// The last published membership.
     membership: Option<Arc<StoredMembership>>,
 }
@@ -99,7 +97,6 @@ impl StatusReporter {
             followers: BTreeMap::new(),
             reported_at: Instant::now(),
             leader_log: LeaderLog::new(self.election.leader_contact().clone()),
-            log_limiter: LogLimiter::default(),
             membership: None,
         };
 
@@ -192,11 +189,6 @@ impl StatusReporter {
 
         let mut status = self.own_status(view.ok(), observations.own_lag.pace(), metrics);
         status.has_stuck_proposal = self.has_stuck_proposal(observations, was_paused);
-        // A new ensemble has such a level only for a moment.
-        let lasts = observations.in_sync_since.elapsed() > self.silence_max(metrics);
-        if status.has_old_level && lasts && observations.log_limiter.allows(&()) {
-            warn!(cause = OLD_LEVEL, "not serving clients");
-        }
         self.count_followers(&mut status, &mut observations.followers, metrics);
         self.publish(status, observations, &metrics.membership_config);
     }
@@ -220,7 +212,6 @@ impl StatusReporter {
             Some(_) => None,
             None => Some(published_since.unwrap_or_else(|| Instant::now().into_std())),
         };
-        let is_level_served = self.feature_levels.is_served();
         let is_member = |id: &MemberId| metrics.membership_config.membership().get_node(id).is_some();
 
         Status {
@@ -230,8 +221,7 @@ impl StatusReporter {
             term: metrics.current_term,
             purged: metrics.purged.as_ref().map_or(0, LogId::index),
             cluster_id: self.log.known_cluster_id().get(),
-            recovered: pace == Pace::InSync && is_level_served,
-            has_old_level: pace == Pace::InSync && !is_level_served,
+            recovered: pace == Pace::InSync && self.feature_levels.is_served(),
             lagging: pace == Pace::Lagging,
             stall: self.election.stall(),
             vote_recovered: !self.log.is_recovering(),

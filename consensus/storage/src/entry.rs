@@ -24,7 +24,7 @@ use std::num::NonZeroU64;
 
 use bytes::{Bytes, BytesMut};
 use machine::{
-    Action, CLOCK_SET_BACK_MIN, Command, ConnectionId, EntryFlags, FeatureLevel, Millis, Operation,
+    Action, CLOCK_SET_BACK_MIN, ChangeId, Command, ConnectionId, EntryFlags, FeatureLevel, Millis, Operation,
     Reconfiguration, WatchChange, WatchKind,
 };
 use prost::Message;
@@ -71,6 +71,7 @@ pub enum Proposal {
     ConfirmEvents {
         id: u64,
         received: Vec<(SessionId, Zxid)>,
+        sent: Vec<(SessionId, ChangeId)>,
     },
     ExpireSession {
         session: SessionId,
@@ -107,10 +108,11 @@ pub fn encode(proposal: Proposal) -> Bytes {
                 body,
             })
         }
-        Proposal::ConfirmEvents { id, received } => {
+        Proposal::ConfirmEvents { id, received, sent } => {
             let (sessions, zxids) =
                 received.iter().map(|(session, zxid)| (session.to_wire(), zxid.get())).unzip();
-            transaction::Act::ConfirmEvents(log::ConfirmEvents { id, sessions, zxids })
+            let sent = sent.into_iter().map(encode_sent_deletions).collect();
+            transaction::Act::ConfirmEvents(log::ConfirmEvents { id, sessions, zxids, sent })
         }
         Proposal::ExpireSession { session, attachment } => return encode_expiry(session, attachment),
         Proposal::UpdateWatches { session, attachment, number, changes, seen } => {
@@ -294,9 +296,14 @@ pub fn decode_action(bytes: Bytes) -> Result<Action, Fault> {
         transaction::Act::RaiseFeatureLevel(raise) => Action::RaiseFeatureLevel {
             to: FeatureLevel::from_number(raise.to).ok_or_else(|| too_new(raise.to))?,
         },
-        transaction::Act::ConfirmEvents(log::ConfirmEvents { id, sessions, zxids }) => {
+        transaction::Act::ConfirmEvents(log::ConfirmEvents { id, sessions, zxids, sent }) => {
             let sessions = sessions.into_iter().map(SessionId::from_wire);
-            Action::ConfirmEvents { id, received: sessions.zip(zxids.into_iter().map(Zxid::new)).collect() }
+            let received = sessions.zip(zxids.into_iter().map(Zxid::new)).collect();
+            Action::ConfirmEvents {
+                id,
+                received,
+                sent: sent.into_iter().map(decode_sent_deletions).collect(),
+            }
         }
         transaction::Act::Watch(watch) => Action::UpdateWatches {
             session: SessionId::from_wire(watch.session),
@@ -350,6 +357,14 @@ fn decode_connection(connection: Option<log::Home>) -> Result<ConnectionId, Faul
 
 fn encode_identity(id: Id) -> log::Identity {
     log::Identity { scheme: id.scheme.into(), id: id.id.into() }
+}
+
+fn encode_sent_deletions((session, change): (SessionId, ChangeId)) -> log::SentDeletions {
+    log::SentDeletions { session: session.to_wire(), zxid: change.zxid.get(), ordinal: change.ordinal }
+}
+
+fn decode_sent_deletions(sent: log::SentDeletions) -> (SessionId, ChangeId) {
+    (SessionId::from_wire(sent.session), ChangeId { zxid: Zxid::new(sent.zxid), ordinal: sent.ordinal })
 }
 
 fn encode_watch_change(change: WatchChange) -> log::WatchNote {

@@ -32,7 +32,7 @@ use crate::overload::throttle::requests::RequestThrottle;
 use crate::serving::{Serving, ServingMonitor};
 use crate::session::Registry;
 use crate::session::drain::Drain;
-use crate::watch::{IdleWatchers, UpdatePace, WatchManager, WatchMemory};
+use crate::watch::{IdleWatchers, SentDeletions, UpdatePace, WatchManager, WatchMemory};
 
 /// The parts that exist before consensus has started.
 pub struct ServerBuilder {
@@ -132,6 +132,7 @@ impl ServerBuilder {
             watches: self.watches,
             watch_pace: UpdatePace::new(tokio::time::Instant::now()).into(),
             idle_watchers: IdleWatchers::default(),
+            sent_deletions: SentDeletions::default(),
             recent_writers: self.recent_writers,
             full_disks: self.full_disks,
             stats: self.stats,
@@ -155,6 +156,7 @@ impl ServerBuilder {
                 () = shutdown.cancelled() => {}
                 () = shared.watches.queues.wake_readers() => {}
                 () = shared.idle_watchers.run(&shared.consensus, shared.config.consensus.boot) => {}
+                () = shared.sent_deletions.run(&shared.consensus) => {}
                 // Both run until consensus stops.
                 _ = async { tokio::join!(monitoring, measuring_leadership) } => {}
             }

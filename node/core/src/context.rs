@@ -19,7 +19,7 @@ use crate::overload::throttle::requests::RequestThrottle;
 use crate::serving::Serving;
 use crate::session::Registry;
 use crate::session::drain::Drain;
-use crate::watch::{IdleWatchers, UpdatePace, WatchManager};
+use crate::watch::{IdleWatchers, SentDeletions, UpdatePace, WatchManager};
 use node_security::audit::AuditLog;
 use node_security::auth::TicketChecker;
 use node_telemetry::metrics::Metrics;
@@ -48,6 +48,8 @@ pub struct ServerContext {
     pub(crate) watch_pace: parking_lot::Mutex<UpdatePace>,
     /// The progress of watchers that have no events.
     pub(crate) idle_watchers: IdleWatchers,
+    /// The progress of watchers that receive deletions.
+    pub(crate) sent_deletions: SentDeletions,
     /// The connections of this member, and the sessions attached to them.
     pub registry: Arc<Registry>,
     /// Whether an operator drains this member, and which clients it still accepts.

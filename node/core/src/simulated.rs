@@ -25,11 +25,13 @@ impl SimulatedServerBuilder {
         Self(ServerBuilder::with_memory(config, budget, WatchMemory::new(None)))
     }
 
-    /// Prepares a member whose records and buffers overflow within seconds.
-    pub fn with_tiny_stores(config: Config) -> Self {
+    /// Prepares a member whose records and buffers overflow within seconds. It assumes that the
+    /// streams to its clients hold at most `delivery_buffer_bytes`.
+    pub fn with_tiny_stores(config: Config, delivery_buffer_bytes: u64) -> Self {
         let config = Config { recorder_bytes: 16 << 10, ..config };
         let watch_memory = WatchMemory::new(None).with_event_bytes(1_500);
-        Self(ServerBuilder::with_memory(config, ClientBudget::with_pool_bytes(6 << 10), watch_memory))
+        let budget = ClientBudget { delivery_buffer_bytes, ..ClientBudget::with_pool_bytes(6 << 10) };
+        Self(ServerBuilder::with_memory(config, budget, watch_memory))
     }
 
     /// Prepares a member whose pools have this size, so that a few clients exhaust them.

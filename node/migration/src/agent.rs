@@ -79,10 +79,6 @@ pub(super) enum Installation {
         /// Whether that state has TTL znodes, which ZooKeeper keeps only with
         /// `extendedTypesEnabled`.
         has_ttl_znodes: bool,
-        /// Always true. Without it, an agent of the previous release does not reply with
-        /// [`InstallReply::DeletesTtlZnodes`].
-        #[serde(default)]
-        reads_refusal: bool,
     },
     /// Replace the data with the snapshot that follows the command, unless it is already installed.
     Write(Export),
@@ -197,7 +193,7 @@ fn install(
 
     match installation {
         Installation::Look => {}
-        Installation::Check { epoch, has_ttl_znodes, .. } => {
+        Installation::Check { epoch, has_ttl_znodes } => {
             export::check_installable(&server, *epoch)?;
             if *has_ttl_znodes && !server.is_on("extendedTypesEnabled") {
                 return Ok(InstallReply::DeletesTtlZnodes { zoo_cfg: zoo_cfg.display().to_string() });

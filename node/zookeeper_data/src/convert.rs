@@ -254,6 +254,7 @@ fn session_record(id: SessionId, timeout_ms: i32) -> Record {
         address: Text::default(),
         seen_at_reconnect: Vec::new().into(),
         received: Zxid::ZERO,
+        sent_until: machine::ChangeId::default(),
         last_watch_update: 0,
     })
 }

@@ -41,3 +41,17 @@ pub const NEAR_LIMIT_ZNODES_MAX: usize = 10;
 
 /// Bytes of a value or list. Below it: there is no warning, however low `jute.maxbuffer` is.
 pub const EXTENT_BYTES_MIN: usize = 4 << 10;
+
+// --- requests that are refused at a limit --------------------------------------------------------
+
+/// Refusals in a row that a connection receives without delay.
+/// At the limit: it receives one in each [`REFUSAL_INTERVAL`], so that its retries are no busy
+/// loop.
+pub const PROMPT_REFUSALS_MAX: u32 = 100;
+
+/// See [`PROMPT_REFUSALS_MAX`].
+pub const REFUSAL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Longest pause between two refusals. The replies behind them wait too.
+/// On timeout: all refusals that are ready are sent together.
+pub const REFUSAL_PAUSE_MAX: Duration = Duration::from_secs(1);

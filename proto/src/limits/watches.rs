@@ -88,26 +88,41 @@ pub const DELIVERY_BYTES_PER_SECOND_MIN: u32 = 1 << 10;
 /// Above it: persistent watches lose the events that are still in the buffers at a disconnect.
 pub const DELIVERY_BACKLOG_MAX: Duration = Duration::from_secs(60);
 
+/// Bytes that the buffers between the member and a client are assumed to hold. Linux lets a receive
+/// buffer grow to 32 MiB, and the rest is for send buffers and a proxy. An event counts as received
+/// once the socket has accepted this much after it, which bounds the repeats after a reconnect.
+/// Above it: persistent watches lose the oldest events that are in the buffers at a disconnect.
+pub const DELIVERY_BUFFER_BYTES_MAX: u64 = 48 << 20;
+
 /// Bytes of missed events that a connection encodes under one lock; a longer event is allowed.
 /// At the limit: it waits until its socket has taken them, and other connections have had a time
 /// slice.
 pub const CATCH_UP_STEP_BYTES: usize = 30 << 10;
 
-/// The history divided by this is how far the replicated progress of an idle watcher may lag.
-/// At the limit: its member confirms that the watcher has missed nothing.
-pub const IDLE_WATCHER_HISTORY_DIVISOR: u64 = 16;
+/// The history divided by this is how far the replicated progress of a watcher may lag.
+/// At the limit: its member confirms that an idle watcher has missed nothing, and reports how far
+/// it has sent deletions to a busy one.
+pub const WATCHER_PROGRESS_HISTORY_DIVISOR: u64 = 16;
 
 /// Time for which a member collects such confirmations. On timeout: they become one transaction.
 pub const IDLE_WATCHER_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Sessions in that transaction. At the limit: the rest goes into the next one.
-pub const IDLE_WATCHERS_PER_TRANSACTION_MAX: usize = 32_768;
+/// Shortest time between two reports of sent deletions. It must be much shorter than the time in
+/// which the fastest writers fill the history. On timeout: the due reports become one transaction.
+pub const SENT_DELETIONS_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Sessions in one of these transactions. At the limit: the rest goes into the next one.
+pub const WATCHERS_PER_TRANSACTION_MAX: usize = 32_768;
 
 /// Estimated bytes of the deletions below persistent watches that are kept after the history has
 /// dropped them: about three million with sequential names.
-/// At the limit: the path with the most deletions forgets its oldest. A session that has missed one
-/// of those expires. Counted in `corral_catch_ups_not_whole_total`.
+/// At the limit: those that all their watchers have are forgotten. If that frees too little, the
+/// path with the most deletions forgets its oldest, and a session that provably lacks them expires.
+/// Counted in `corral_catch_ups_not_whole_total`.
 pub const DELETIONS_BYTES_MAX: u64 = 64 << 20;
+
+/// That limit divided by this is the least memory that is freed when it is reached.
+pub const DELETIONS_FREED_DIVISOR: usize = 8;
 
 /// Those deletions have at least this, plus what the history leaves of
 /// [`super::HISTORY_BYTES_MAX`]. At the limit: as for [`DELETIONS_BYTES_MAX`].

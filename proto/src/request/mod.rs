@@ -51,7 +51,7 @@ pub enum OpCode {
     RemoveRecursive = 503,
     CheckStat = 504,
     ListWithDetails = 506,
-    /// Corral's own, from feature level 3 on.
+    /// Corral's own.
     RaiseCounters = 7001,
     /// A multi in Keeper's dialect. Only the log has this number. A client sends [`Self::Multi`],
     /// in which Keeper's operations must stay malformed for ZooKeeper's clients.
@@ -116,6 +116,50 @@ impl OpCode {
         self as i32
     }
 
+    /// The first feature level at which the operation may be proposed. A build without that level
+    /// would stop at the opcode in the log. Operations that never enter the log have the level 0.
+    pub const fn first_level(self) -> u32 {
+        match self {
+            Self::Create
+            | Self::Delete
+            | Self::Exists
+            | Self::GetData
+            | Self::SetData
+            | Self::GetAcl
+            | Self::SetAcl
+            | Self::GetChildren
+            | Self::Sync
+            | Self::Ping
+            | Self::GetChildren2
+            | Self::Check
+            | Self::Multi
+            | Self::Create2
+            | Self::Reconfig
+            | Self::CheckWatches
+            | Self::RemoveWatches
+            | Self::CreateContainer
+            | Self::CreateTtl
+            | Self::MultiRead
+            | Self::Auth
+            | Self::SetWatches
+            | Self::Sasl
+            | Self::GetEphemerals
+            | Self::GetAllChildrenNumber
+            | Self::SetWatches2
+            | Self::AddWatch
+            | Self::WhoAmI
+            | Self::CloseSession
+            | Self::FilteredList
+            | Self::ListWithDetails => 0,
+            Self::CheckNotExists
+            | Self::CreateIfNotExists
+            | Self::RemoveRecursive
+            | Self::CheckStat
+            | Self::KeeperMulti => 2,
+            Self::RaiseCounters => 3,
+        }
+    }
+
     /// Whether the opcode is reserved for ZooKeeper's own servers: createSession and
     /// deleteContainer. ZooKeeper accepts them from every client without checking an ACL
     /// (`proto/protocol.md`, "Malformed and unknown input").
@@ -169,6 +213,19 @@ pub enum Request {
     /// An opcode that is reserved for ZooKeeper's servers. No client library sends it, so the
     /// server ends the connection.
     Internal,
+}
+
+impl Request {
+    /// Returns the request if an ensemble at this feature level can serve it.
+    ///
+    /// # Errors
+    /// `Unimplemented` (-6) for a write that some member may not know yet.
+    pub fn require_level(self, level: u32) -> Result<Self, Code> {
+        match self {
+            Self::Write(op, _) if level < op.first_level() => Err(Code::Unimplemented),
+            request => Ok(request),
+        }
+    }
 }
 
 /// A request that is answered from the state of this member. It changes nothing but watches.
@@ -443,5 +500,27 @@ mod tests {
         );
         assert_eq!(Create { flags: 7, ..create.clone() }.mode(false), Err(Code::BadArguments));
         assert_eq!(Create { flags: 0, ttl: Some(5), ..create }.mode(false), Err(Code::BadArguments));
+    }
+
+    #[test]
+    fn write_is_unimplemented_below_its_first_level() {
+        let request = Request::Write(OpCode::RaiseCounters, Bytes::new());
+        assert_eq!(request.clone().require_level(2), Err(Code::Unimplemented));
+        assert_eq!(request.clone().require_level(3), Ok(request));
+    }
+
+    /// The previous release stops at any other opcode in its log.
+    #[test]
+    fn new_opcode_needs_an_unreleased_level() {
+        let released =
+            [-14..=-14, -11..=-11, 1..=9, 11..=19, 21..=22, 100..=107, 500..=504, 506..=506, 7001..=7001];
+        for op in (-10_000..10_000).filter_map(OpCode::from_any_dialect) {
+            let is_released = released.iter().any(|numbers| numbers.contains(&op.to_wire()));
+            assert_eq!(
+                op.first_level() <= crate::release::PREVIOUS_RELEASE.feature_level,
+                is_released,
+                "{op:?}"
+            );
+        }
     }
 }

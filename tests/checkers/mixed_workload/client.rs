@@ -14,7 +14,6 @@
 
 use std::collections::VecDeque;
 use std::fmt::Display;
-use std::io::ErrorKind;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -37,6 +36,9 @@ const RECURSIVE: i32 = 1;
 
 /// How long a member may keep sending after it knows that the session has ended.
 const LATE_DATA_MAX: Duration = Duration::from_secs(1);
+
+/// More than the kernel buffers for one socket.
+const SOCKET_BYTES_MAX: usize = 64 << 20;
 
 /// The session has ended.
 pub(super) struct Expired;
@@ -186,8 +188,7 @@ impl Client {
 
         if let Err(error) = transferred {
             self.shared.progress().report.disconnects += 1;
-            let may_time_out = error.kind() == ErrorKind::TimedOut && self.has_large_write_before_ping();
-            if self.profile.keeps_connection(self.shared.settings.has_faults) && !may_time_out {
+            if self.profile.keeps_connection(self.shared.settings.has_faults) {
                 self.report(format!("has lost its connection: {error}"));
             }
             drop(link);
@@ -206,16 +207,9 @@ impl Client {
                 self.report(violation);
             }
         }
-        self.check_last_data(link.reading_since);
+        self.check_last_data(link.heard_at);
         self.link = Some(link);
         Ok(())
-    }
-
-    /// Whether its pings are behind a large write that is itself behind an unanswered request. A
-    /// member that lacks memory for both reads no further, so it cannot answer these pings.
-    fn has_large_write_before_ping(&self) -> bool {
-        let is_large = |(_, op): &(i32, Op)| op.body.len() >= self.shared.settings.value_bytes;
-        self.profile.writes > 0 && self.unanswered.iter().skip(1).any(is_large)
     }
 
     async fn connect(&mut self) -> Result<(), Expired> {
@@ -322,8 +316,12 @@ impl Client {
             Fate::Lives | Fate::Stays => {}
             Fate::Pauses => sleep(self.shared.settings.timeout / 4).await,
             Fate::Moves => self.link = None,
-            Fate::IsOusted if self.link.is_some() => drop(tokio::spawn(self.oust())),
-            Fate::IsOusted | Fate::Dies => return Err(Expired),
+            Fate::IsOusted => {
+                // From now on each read empties the socket, so that old data cannot seem late.
+                self.link.as_mut().ok_or(Expired)?.fast_read_bytes = SOCKET_BYTES_MAX;
+                tokio::spawn(self.oust());
+            }
+            Fate::Dies => return Err(Expired),
         }
         Ok(())
     }

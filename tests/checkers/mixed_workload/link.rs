@@ -30,12 +30,9 @@ pub(super) struct Link {
     /// When the socket last accepted outgoing bytes.
     sent_at: Instant,
     /// When bytes last arrived.
-    heard_at: Instant,
-    /// When the client began the reads that have not emptied the socket since. A busy process needs
-    /// many turns for a full socket buffer, so the bytes that it has last read may be that old.
-    pub(super) reading_since: Instant,
-    /// Whether the last read has stopped at its limit, and not because the socket was empty.
-    has_backlog: bool,
+    pub(super) heard_at: Instant,
+    /// The most that it reads at once at a fast pace.
+    pub(super) fast_read_bytes: usize,
     /// When the socket first accepted outgoing bytes after `heard_at`.
     asked_at: Option<Instant>,
     /// A client with a limited pace does not read before this time.
@@ -63,8 +60,7 @@ impl Link {
             unsent: VecDeque::new(),
             sent_at: now,
             heard_at: now,
-            reading_since: now,
-            has_backlog: false,
+            fast_read_bytes: FAST_READ_BYTES,
             asked_at: None,
             next_read_at: now,
         };
@@ -134,7 +130,7 @@ impl Link {
             Pace::OneThread if is_within_request => (0, Duration::ZERO),
             Pace::Limited { .. } if now < self.next_read_at => (0, Duration::ZERO),
             Pace::Limited { bytes, interval } => (bytes, interval),
-            Pace::Fast | Pace::OneThread => (FAST_READ_BYTES, Duration::ZERO),
+            Pace::Fast | Pace::OneThread => (self.fast_read_bytes, Duration::ZERO),
         };
         while bytes_left > 0 {
             self.protocol.received.reserve(bytes_left.min(32 << 10));
@@ -143,13 +139,7 @@ impl Link {
             match read {
                 Poll::Ready(Ok(bytes @ 1..)) => bytes_left -= bytes,
                 Poll::Ready(_) if !has_moved => return Poll::Ready(Err(ErrorKind::ConnectionReset.into())),
-                _ => {
-                    self.has_backlog = false;
-                    break;
-                }
-            }
-            if !std::mem::replace(&mut self.has_backlog, true) {
-                self.reading_since = now;
+                _ => break,
             }
             self.heard_at = now;
             self.asked_at = None;

@@ -8,8 +8,7 @@
 //!
 //! The oracles apply to every client:
 //!
-//! * A client that reads and pings keeps its session. Without faults, it keeps its connection too,
-//!   unless its own large writes keep the member from reading its pings.
+//! * A client that reads and pings keeps its session. Without faults, it keeps its connection too.
 //! * No client hears from its member after another client has seen its lock free.
 //! * A connection receives nothing later than one second after the end of its session.
 //! * The lock of a dead client becomes free.

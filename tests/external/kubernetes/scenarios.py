@@ -230,7 +230,7 @@ def previous_release(zk: Release) -> None:
         assert zk.corral("version") == old_version
         zk.corral("digest")
         zk.upgrade(f"image={IMAGE}")
-        assert zk.corral("level").startswith("feature level 3")
+        assert zk.corral("level").startswith("feature level 4")
     zk.corral("digest")
     assert json.loads(zk.corral("get", "/busy", "--json"))["version"] == 1_100_000
 

@@ -99,6 +99,26 @@ fn watches_of_many_caches_stop_no_write() {
     assert_eq!(waiter.call_with_events(&Op::ping()).0, [(CREATED, "/lock".to_owned())]);
 }
 
+/// Each of Curator's caches adds its watch again after a reconnect.
+#[test]
+fn watch_that_the_session_has_is_accepted_at_the_limit() {
+    let ensemble = start(4);
+    let add = |number| Watch::Persistent.set_request(&long_path(number));
+    let (mut client, session) = Connection::open(ensemble.address(1), TIMEOUT_MS);
+    let granted = (0..1_000).take_while(|number| client.call(&add(*number)).err == 0).count();
+
+    let mut client = ensemble.reattach(1, &session, 0);
+    let write = Op::set_data("/", b"", -1);
+    let between_writes = (0..granted).flat_map(|number| [write.clone(), add(number)]);
+    for requests in [Vec::from_iter((0..granted).map(add)), between_writes.collect()] {
+        assert!(pipeline(&mut client, &requests).unwrap().iter().all(|reply| reply.err == 0));
+    }
+
+    for new in [add(granted), Watch::Recursive.set_request(&long_path(0))] {
+        assert_eq!(client.call(&new).err, SYSTEM_ERROR);
+    }
+}
+
 /// No disconnect frees a persistent watch, so these must not fill the memory of other watchers.
 #[test]
 fn persistent_watches_of_absent_clients_disconnect_nobody() {

@@ -109,12 +109,12 @@ impl AppliedChanges {
         self.changes.lock().unwrap().values().flatten().copied().collect()
     }
 
-    /// The paths of the deletions after `zxid` that have left the history.
-    pub(crate) fn old_deletions_after(&self, zxid: i64) -> impl Iterator<Item = PathId> {
+    /// The deletions after `zxid` that have left the history.
+    pub(crate) fn old_deletions_after(&self, zxid: i64) -> impl Iterator<Item = Change> {
         let old = zxid + 1..=self.pruned_to(i64::MAX);
         let deletions =
             self.changes().into_iter().filter(|change| change.kind == history::ChangeKind::Deleted);
-        deletions.filter(move |change| old.contains(&change.zxid)).map(|change| change.path)
+        deletions.filter(move |change| old.contains(&change.zxid))
     }
 
     /// Returns the newest zxid that any member has applied.

@@ -36,6 +36,8 @@ pub(crate) enum Stores {
     Usual,
     /// So small that they overflow within a simulation.
     Tiny,
+    /// The same, and the members know that a stream and its client buffer at most this many bytes.
+    TinyWithBuffersOf(u64),
     /// Buffer pools of this many bytes.
     PoolsOf(usize),
 }
@@ -85,7 +87,10 @@ impl Members {
         loaded.config.linearizable_reads = self.has_linearizable_reads;
         let builder = match self.stores {
             Stores::Usual => SimulatedServerBuilder::new(loaded.config),
-            Stores::Tiny => SimulatedServerBuilder::with_tiny_stores(loaded.config),
+            Stores::Tiny => SimulatedServerBuilder::with_tiny_stores(loaded.config, u64::MAX),
+            Stores::TinyWithBuffersOf(bytes) => {
+                SimulatedServerBuilder::with_tiny_stores(loaded.config, bytes)
+            }
             Stores::PoolsOf(bytes) => SimulatedServerBuilder::with_pool_bytes(loaded.config, bytes),
         };
 

@@ -75,8 +75,8 @@ fn connection_limits() -> String {
          [memory limit](sizing.md#memory-limit) \
          | the client waits, which slows large writes from another region |\n\
          | time for which a member does not read a connection, for lack of buffer memory \
-         | the session timeout | the connection is closed. A client whose pings wait behind its large \
-         requests can time out earlier, and reconnects with its session |\n",
+         | the session timeout | the connection is closed. If slow uploads fill their buffers too, a client \
+         with a large write can time out earlier, and reconnects with its session |\n",
         credentials = size(limits::CREDENTIALS_BYTES_MAX as u64),
         identities = count(limits::IDENTITIES_MAX),
         identity_bytes = size(limits::IDENTITIES_BYTES_MAX as u64),
@@ -100,11 +100,13 @@ fn watch_limits() -> String {
          [memory limit](sizing.md#memory-limit), and at most {of_all} \
          | as in ZooKeeper, further ones are lost if the client reconnects and does not list them |\n\
          | persistent watches | 1/{persistent_divisor} of the memory limit. One connection may have as much as \
-         it leaves, and always about fifty | `addWatch` fails with [`SystemError` (-1)](#the-error-at-a-limit) |\n\
+         it leaves, and always about fifty | `addWatch` fails with [`SystemError` (-1)](#the-error-at-a-limit), \
+         unless the session already has that watch |\n\
          | history of changes, for missed events | {changes} changes, or {change_bytes} \
          | a watcher receives [the last event of each znode](../../proto/protocol.md#145-beyond-the-history) |\n\
          | older deletions below persistent watches | {deletions}, or down to {deletions_min} if long paths \
-         fill the history | the path with the most forgets its oldest, and a session that has missed those expires |\n",
+         fill the history | an eighth is freed: first the deletions that all their watchers have, and then the \
+         oldest of the path with the most. A session that has missed those expires |\n",
         divisor = limits::REPLICATED_WATCHES_DIVISOR,
         persistent_divisor = limits::PERSISTENT_WATCHES_DIVISOR,
         of_session = count(limits::WATCHES_PER_SESSION_MAX),

@@ -10,6 +10,7 @@ mod layers;
 mod limits;
 mod links;
 mod races;
+mod releases;
 mod source;
 mod style;
 mod verdicts;

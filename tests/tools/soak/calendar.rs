@@ -1,9 +1,11 @@
 //! Schedules what happens in each hour of the simulated month.
 //!
-//! Workdays have ten busy hours, and a write every half second at night. On weekends only the kazoo
-//! clients are active. A backup is taken each night, and the members compare their data every hour
-//! on their own. Member 1 never restarts, so nothing hides its growth. Member 2 restarts each
-//! Tuesday. Member 3 is killed each Thursday, and catches up from a snapshot a day later.
+//! Workdays have ten busy hours, a bulk job for the caches in the morning, and a write every half
+//! second at night. On weekends only the kazoo clients and the caches are active.
+//!
+//! A backup is taken each night, and the members compare their data every hour on their own.
+//! Member 1 never restarts, so nothing hides its growth. Member 2 restarts each Tuesday. Member 3
+//! is killed each Thursday, and catches up from a snapshot a day later.
 //!
 //! When the work of an hour is done, the members' clocks *leap* forward over the rest of it.
 
@@ -13,6 +15,7 @@ use std::time::{Duration, Instant};
 use harness::{Ensemble, Op, output_text, run_corral, wait};
 use proto::limits::{HISTORY_CHANGES_MAX, PERSIST_DELAY_MAX};
 
+use crate::caches::Caches;
 use crate::trends::{Trends, cpu_time};
 use crate::workload::{Client, Workload};
 use crate::young_ensemble::YoungEnsemble;
@@ -32,8 +35,7 @@ const LEAP_PAUSE: Duration = Duration::from_millis(120);
 /// How long a simulated hour lasts on the real clock.
 const REAL_HOUR: Duration = Duration::from_secs(10);
 
-/// Writes in a busy hour. During the month, they replace the members' history of recent changes
-/// once more.
+/// Writes in a busy hour.
 const BUSY_WRITES: usize = 6_000;
 
 /// Writes in a quiet hour with leaps. The night after each Monday has many more: as many as two
@@ -48,6 +50,8 @@ const LARGE_WRITES: usize = 1_100;
 pub(crate) struct Calendar {
     ensemble: Ensemble,
     workload: Workload,
+    /// `None` before the members serve, and after the last day.
+    caches: Option<Caches>,
     pub(crate) trends: Trends,
     /// How far the members' clocks are ahead; `None` on the real clock.
     ahead: Option<Duration>,
@@ -58,12 +62,14 @@ impl Calendar {
     pub(crate) fn start(mut ensemble: Ensemble, real_clock: bool) -> Self {
         ensemble.ids().for_each(|id| ensemble.start_member(id));
         let ahead = (!real_clock).then_some(Duration::ZERO);
-        let mut calendar = Self { ensemble, workload: Workload::default(), trends: Trends::default(), ahead };
+        let mut calendar =
+            Self { ensemble, workload: Workload::default(), caches: None, trends: Trends::default(), ahead };
 
         calendar.wait_until_serving();
         calendar.ensemble.wait_until_recovered();
 
         calendar.client(0).run(&calendar.workload.create());
+        calendar.caches = Some(Caches::start(calendar.ensemble.address(1)));
         scope(|threads| {
             for number in 0..16 {
                 let calendar = &calendar;
@@ -122,6 +128,9 @@ impl Calendar {
             self.wait_until_serving();
         }
 
+        let caches = self.caches.take().expect("the month ends once");
+        caches.finish(self.client(0), self.ensemble.address(1), self.ensemble.address(3));
+
         self.ensemble.addresses().into_iter().for_each(|member| self.workload.check(member));
         wait::until("the members had equal digests", || self.ensemble.compare_digests().ok());
 
@@ -137,6 +146,10 @@ impl Calendar {
     fn operate(&mut self, weekday: u32, hour: u32) {
         match (weekday, hour) {
             (_, 7) => self.back_up(),
+            (MONDAY..=FRIDAY, 6) => {
+                let mut client = self.client(0);
+                self.caches.iter_mut().for_each(|caches| caches.run_jobs(&mut client));
+            }
             (TUESDAY, 12) => {
                 assert!(self.ensemble.stop(2).success());
                 self.ensemble.start_member(2);

@@ -2,14 +2,15 @@
 //!
 //! The members have the settings of the Helm chart, and its memory limit in a [`cgroup`]. The
 //! [`workload`] first fills their stores that have a bounded size, such as the history of recent
-//! changes. Then the [`calendar`] runs hour by hour, while kazoo clients hold their sessions. At
-//! the end, [`trends`] compares the last week with the second one.
+//! changes. Then the [`calendar`] runs hour by hour, while kazoo clients and long-lived [`caches`]
+//! hold their sessions. At the end, [`trends`] compares the last week with the second one.
 //!
 //! The members' clocks leap over the rest of each hour. A leap looks like minutes of silence, so
 //! the timeouts of elections, slow work and sessions must be longer than that. With `--real-clock`
 //! nothing leaps and all timeouts have their defaults: each "hour" then simply takes ten seconds.
 #![allow(clippy::print_stdout, reason = "a program that prints what it found")]
 
+mod caches;
 mod calendar;
 mod cgroup;
 mod trends;

@@ -92,6 +92,11 @@ impl Gap {
         gap
     }
 
+    /// Whether the logs have forgotten deletions that the client was sent, but has not confirmed.
+    pub(super) const fn has_skipped_unconfirmed(&self) -> bool {
+        self.deletions.has_skipped_unconfirmed
+    }
+
     /// Looks at one more deletion or znode.
     ///
     /// # Errors

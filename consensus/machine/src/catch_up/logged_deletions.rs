@@ -1,4 +1,13 @@
 //! Reads the deletions that a client has missed from the logs of its watches.
+//!
+//! A catch-up repeats every event that is not confirmed, so it may reach for deletions that a full
+//! log has forgotten although the client has them. Only a proven loss may expire its session.
+//!
+//! The session records how far it was [sent](crate::Session::sent_until) deletions, but that is not
+//! exact. The last ones before that position may have been lost with the connection, and a member
+//! that was killed may have sent some more than it has reported. So a loss counts as proven if the
+//! client was not sent the newer half of the log either. Neither error can then decide wrongly,
+//! unless it is as large as half of the log.
 
 use proto::{EventKind, SessionId, ZnodePath, Zxid};
 
@@ -7,7 +16,7 @@ use super::watched_paths::WatchedPaths;
 use crate::Machine;
 use crate::command::WatchKind;
 use crate::deletion_log::{DeletionLog, DeletionScope};
-use crate::event_id::EventId;
+use crate::event_id::{ChangeId, EventId};
 
 /// A watch has missed a deletion that is no longer known, so its client cannot get a correct view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,6 +32,8 @@ pub(super) struct LoggedDeletions {
     until: Zxid,
     /// The buffer in which a path is unpacked.
     path: String,
+    /// Whether a log has forgotten deletions that the client was sent, but has not confirmed.
+    pub(super) has_skipped_unconfirmed: bool,
 }
 
 impl LoggedDeletions {
@@ -47,7 +58,7 @@ impl LoggedDeletions {
 
         // The imported log is the oldest, so it is read first.
         logs.sort_unstable_by(|one, other| other.cmp(one));
-        Self { session, logs, until, path: String::new() }
+        Self { session, logs, until, path: String::new(), has_skipped_unconfirmed: false }
     }
 
     pub(super) const fn is_finished(&self) -> bool {
@@ -62,11 +73,14 @@ impl LoggedDeletions {
     ) -> Result<Option<(Zxid, FoundEvent)>, DeletionForgotten> {
         let Some((scope, next)) = self.logs.last_mut() else { return Ok(None) };
         let log = machine.watches.deletions.log(scope);
-        if let Some(forgotten) = log.map(DeletionLog::forgotten_to)
-            && forgotten >= *next
-            && was_watching(machine, self.session, scope, forgotten.zxid)
+        if let Some(log) = log
+            && log.forgotten_to() >= *next
+            && was_watching(machine, self.session, scope, log.forgotten_to().zxid)
         {
-            return Err(DeletionForgotten);
+            if is_loss_proven(machine, self.session, log) {
+                return Err(DeletionForgotten);
+            }
+            self.has_skipped_unconfirmed = true;
         }
 
         let deletion = log.and_then(|log| log.first_from(*next, &mut self.path));
@@ -90,6 +104,14 @@ impl LoggedDeletions {
             |path| FoundEvent { id: None, kind: EventKind::Deleted, path, acl: deletion.acl.cloned() };
         Ok(path.map(|path| (zxid, event(path))))
     }
+}
+
+/// Whether a log that has forgotten some of the session's events proves that the client lacks them.
+fn is_loss_proven(machine: &Machine, session: SessionId, log: &DeletionLog) -> bool {
+    machine.session(session).is_none_or(|session| {
+        session.confirmed() < log.forgotten_to().zxid
+            && session.sent_until <= ChangeId::first_from(log.middle())
+    })
 }
 
 /// Whether the session had the watch of this log before `zxid`. Only that proves a loss. A session

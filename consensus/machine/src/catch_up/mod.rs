@@ -11,8 +11,8 @@
 //!
 //! The history contains every change back to its oldest transaction. Older changes are in the
 //! [`gap`], which yields only the last event of each znode: from the zxids in the tree, and from
-//! the [`logged_deletions`]. If a log has forgotten a deletion too, the replay fails, and the
-//! caller ends the session.
+//! the [`logged_deletions`]. If a log has forgotten a deletion that the client provably lacks, the
+//! replay fails, and the caller ends the session.
 //!
 //! The zxid in a client's list of watches may be wrong, so [`listed_watch`] checks it first.
 //! A client may send its watches in several lists that overlap, so [`delivered`] records what the

@@ -58,6 +58,8 @@ pub struct Replay {
     pruned_range: Option<(Zxid, Zxid)>,
     /// See [`Self::condensed_range`].
     condensed_range: Option<(Zxid, Zxid)>,
+    /// See [`Self::has_skipped_unconfirmed`].
+    has_skipped_unconfirmed: bool,
     /// The znodes whose deletion the gap has sent after a one-shot watch had heard "created".
     deleted_again: BTreeSet<ZnodePath>,
 }
@@ -108,6 +110,7 @@ impl Replay {
             gap,
             pruned_range: None,
             condensed_range: None,
+            has_skipped_unconfirmed: false,
             deleted_again: BTreeSet::new(),
         }
     }
@@ -149,6 +152,23 @@ impl Replay {
     /// last event of each znode. `None` from a finished replay proves that they have received all.
     pub const fn condensed_range(&self) -> Option<(Zxid, Zxid)> {
         self.condensed_range
+    }
+
+    /// Whether it could not repeat some deletions that the client was sent, but has not confirmed.
+    pub const fn has_skipped_unconfirmed(&self) -> bool {
+        self.has_skipped_unconfirmed
+    }
+
+    /// The place before which it has yielded all events. `None` while the first inferred events
+    /// remain, because they have no order.
+    pub fn place(&self) -> Option<EventId> {
+        let cursor = match self.pruned_range {
+            _ if self.is_finished() => EventId::first_after(self.last.zxid),
+            Some((since, _)) => EventId::first_after(since),
+            None if self.gap.is_some() => return None,
+            None => self.next,
+        };
+        self.one_shot_events.front().map_or(Some(cursor), |event| Some(event.id?.min(cursor)))
     }
 
     /// Estimated memory in bytes.
@@ -224,7 +244,8 @@ impl Replay {
                 GapStep::Event(zxid, event) => self.send_inferred(zxid, &event, out),
                 GapStep::Searching => {}
                 GapStep::Finished => {
-                    if gap.may_hide_events {
+                    self.has_skipped_unconfirmed |= gap.has_skipped_unconfirmed();
+                    if gap.may_hide_events || gap.has_skipped_unconfirmed() {
                         let since = self.condensed_range.map_or(gap.since, |(since, _)| since);
                         self.condensed_range = Some((since, gap.until));
                     }

@@ -2,12 +2,14 @@
 //!
 //! Each path with persistent or recursive watches has one [`DeletionLog`] for each of these kinds,
 //! which all its watchers share. So the work of apply does not grow with the watchers, and a
-//! deletion that nobody watches costs no memory. At the memory limit, the largest log forgets its
-//! oldest deletions. A watcher that needs those has provably lost an event.
+//! deletion that nobody watches costs no memory. At the memory limit, the logs first
+//! [forget](crate::old_deletions) what all their watchers have. Only if that frees too little does
+//! the largest log forget deletions that a watcher still needs.
 //!
 //! The logs are stored and travel in snapshots, but they decide no outcome of apply. The digest
 //! leaves them out, because each member has seen a different range of ZooKeeper's last deletions.
 
+use std::collections::BinaryHeap;
 use std::sync::Arc;
 
 use proto::path::ancestors;
@@ -18,21 +20,20 @@ use crate::command::WatchKind;
 use crate::deletion_log::{DeletionLog, DeletionScope, DeletionsRecord};
 use crate::event_id::EventId;
 use crate::incremental_map::IncrementalMap;
-use crate::largest_first::LargestFirst;
 use crate::packed_events::WatchEvent;
 
 /// The deletion logs of all watched paths.
 ///
 /// Invariants:
 /// * a path is listed exactly while a live session has a watch of that kind there;
-/// * only a listed path has a log, and `sizes` has the size of each such log.
+/// * only a listed path has a log, and `bytes` is the size of all these logs.
 #[derive(Debug, Default)]
 pub(crate) struct Deletions {
     /// The number of persistent watches at each path at index 0, and of recursive ones at index 1.
     watchers: [IncrementalMap<ZnodePath, usize>; 2],
     logs: IncrementalMap<DeletionScope, DeletionLog>,
-    /// The imported log is not among them, because it never grows.
-    sizes: LargestFirst<DeletionScope>,
+    /// The imported log does not count, because it never grows.
+    bytes: usize,
     /// The chunks whose records must be written again.
     changed: ChangedKeys<(DeletionScope, u64)>,
 }
@@ -40,7 +41,7 @@ pub(crate) struct Deletions {
 impl Deletions {
     /// Estimated memory of the logs of watched paths, in bytes.
     pub(crate) const fn bytes(&self) -> usize {
-        self.sizes.bytes()
+        self.bytes
     }
 
     /// The log of a scope, if it has ever had a deletion.
@@ -66,7 +67,7 @@ impl Deletions {
         let before = log.bytes();
         log.push(deletion);
 
-        self.sizes.resize(scope, before, log.bytes());
+        self.bytes = self.bytes + log.bytes() - before;
         self.changed.insert((scope.clone(), log.numbers().end - 1));
     }
 
@@ -80,20 +81,49 @@ impl Deletions {
         }
     }
 
+    /// The paths and kinds of the watches whose logs have deletions.
+    pub(crate) fn watches_with_deletions(&self) -> impl Iterator<Item = (&ZnodePath, WatchKind)> {
+        self.logs.iter().filter_map(|(scope, log)| match scope {
+            DeletionScope::Watched(path, kind) if log.len() > 0 => Some((path, *kind)),
+            _ => None,
+        })
+    }
+
+    /// Forgets the deletions of a watched path up to `zxid`.
+    pub(crate) fn forget_until(&mut self, scope: &DeletionScope, zxid: Zxid) {
+        self.shorten(scope, |log| log.forget_until(zxid));
+    }
+
     /// Forgets the oldest deletions of the largest logs, until all fit into `bytes_max`.
     pub(crate) fn shrink_to(&mut self, bytes_max: usize) {
-        while let Some(scope) = self.sizes.beyond(bytes_max) {
-            let log = self.logs.get_or_default(&scope);
-            let before = log.bytes();
-            let oldest = log.numbers().start;
-            log.forget_oldest();
-
-            self.sizes.resize(&scope, before, log.bytes());
-            self.changed.insert((scope.clone(), oldest));
-            if log.bytes() == 0 {
-                self.changed.insert((scope, oldest + 1));
-            }
+        if self.bytes <= bytes_max {
+            return;
         }
+
+        let size = |log: &DeletionLog| (log.bytes() >> 10, log.len());
+        let watched = self.logs.iter().filter(|(scope, _)| **scope != DeletionScope::Imported);
+        let mut by_size = BinaryHeap::from_iter(watched.map(|(scope, log)| (size(log), scope.clone())));
+        while self.bytes > bytes_max
+            && let Some((_, largest)) = by_size.pop()
+        {
+            let rest = self.shorten(&largest, DeletionLog::forget_oldest);
+            by_size.push((size(rest), largest));
+        }
+    }
+
+    /// Lets `forget` remove the oldest deletions of a log, and returns that log.
+    fn shorten(&mut self, scope: &DeletionScope, forget: impl FnOnce(&mut DeletionLog)) -> &DeletionLog {
+        let log = self.logs.get_or_default(scope);
+        let (first_chunk, len, bytes) = (log.numbers().start, log.len(), log.bytes());
+        forget(log);
+
+        self.bytes = self.bytes + log.bytes() - bytes;
+        if log.len() < len {
+            // The chunk that is now the first may be new, or shorter.
+            (first_chunk..=log.numbers().start)
+                .for_each(|number| self.changed.insert((scope.clone(), number)));
+        }
+        log
     }
 
     /// Counts a new persistent or recursive watch.
@@ -113,7 +143,7 @@ impl Deletions {
         watchers.remove(path);
         let scope = DeletionScope::Watched(path.clone(), kind);
         if let Some(log) = self.logs.remove(&scope) {
-            self.sizes.resize(&scope, log.bytes(), 0);
+            self.bytes -= log.bytes();
             log.numbers().for_each(|number| self.changed.insert((scope.clone(), number)));
         }
     }
@@ -130,7 +160,8 @@ impl Deletions {
 
     /// Takes all logs out, so that the caller can free their memory.
     pub(crate) fn discard_logs(&mut self) -> impl Sized + Send + use<> {
-        (std::mem::take(&mut self.logs), std::mem::take(&mut self.sizes))
+        self.bytes = 0;
+        std::mem::take(&mut self.logs)
     }
 
     /// The chunks of all logs. Those of each log are in order.
@@ -156,7 +187,7 @@ impl Deletions {
         let log = self.logs.get_or_default(&record.scope);
         let before = log.bytes();
         let is_next = log.restore(record);
-        self.sizes.resize(&record.scope, before, log.bytes());
+        self.bytes += log.bytes() - before;
         is_next
     }
 }

@@ -14,6 +14,8 @@ pub(crate) struct CatchUp {
     pub(crate) is_complete: bool,
     /// Whether the deletion logs begin too late for this client.
     pub(crate) predates_logs: bool,
+    /// Whether deletions that the client was sent before could not be repeated.
+    pub(crate) has_skipped_unconfirmed: bool,
     /// Whether the session must expire.
     pub(crate) has_failed: bool,
 }
@@ -82,6 +84,7 @@ impl CatchUp {
                 waiting: SetWatches::default(),
                 is_complete: true,
                 predates_logs: false,
+                has_skipped_unconfirmed: false,
                 has_failed: true,
             };
         };
@@ -93,6 +96,14 @@ impl CatchUp {
         let condensed = replay.condensed_range();
         let predates_logs = machine.feature_level().logs_deletions()
             && condensed.is_some_and(|(since, _)| machine.predates_deletion_logs(since));
-        Self { events, waiting, is_complete: condensed.is_none(), predates_logs, has_failed: false }
+        let has_skipped_unconfirmed = replay.has_skipped_unconfirmed();
+        Self {
+            events,
+            waiting,
+            is_complete: condensed.is_none(),
+            predates_logs,
+            has_skipped_unconfirmed,
+            has_failed: false,
+        }
     }
 }

@@ -292,7 +292,7 @@ fn every_field_counts_in_the_digest() {
     );
 
     type Damage = fn(&mut Vec<Record>);
-    let damages: [(&str, Damage); 43] = [
+    let damages: [(&str, Damage); 45] = [
         ("last zxid", |records| globals(records).last_zxid = Zxid::new(99)),
         ("clock", |records| globals(records).now += 1),
         ("feature level", |records| globals(records).feature_level = FeatureLevel::NEWEST),
@@ -332,6 +332,8 @@ fn every_field_counts_in_the_digest() {
         ("boot", |records| session(records).connection.boot += 1),
         ("connection", |records| session(records).connection.number += 1),
         ("address", |records| session(records).address = Text::from_static("10.0.0.2")),
+        ("sent zxid", |records| session(records).sent_until.zxid = Zxid::new(1)),
+        ("sent ordinal", |records| session(records).sent_until.ordinal = 1),
         ("received", |records| session(records).received = Zxid::new(1)),
         ("last watch update", |records| session(records).last_watch_update += 1),
         ("data", |records| znode(records, "/a").data = Some((*b"date").into())),

@@ -1,8 +1,9 @@
 //! Runs golden traces: scripts that specify the behaviour of the state machine for operators.
 //!
 //! The scripts are in `tests/data/traces/machine`, in one directory for each feature level. Those
-//! of released levels are frozen: members of all later builds must give the same output. Each
-//! command is a line that begins with `>`:
+//! of released levels are frozen: members of all later builds must give the same output. They also
+//! run at the newest level, and the few whose output differs there have a copy in
+//! `changed-at-newest-level`. Each command is a line that begins with `>`:
 //!
 //! ```text
 //! > s1 open                  opens a session from a new connection; member=2 address=10.0.0.7
@@ -38,6 +39,7 @@
 //! > s1 unwatch at=3 child=/d reports watches that the client has removed; attachment= number=
 //! > s1 missed since=3        prints the missed events of the session's replicated watches
 //! > s1 idle                  confirms that the client has received all events so far
+//! > s1 sent until=3          reports that the client was sent the deletions up to that zxid
 //! > watches                  prints the replicated watches and tombstones of all sessions
 //! > room 5                   limits the watches of a session; bytes=1000, and for tombstones
 //!                            removed=2 removed-bytes=1000
@@ -59,19 +61,19 @@
 //!
 //! The invariants are checked after each command. At the end of a script, the state is restored
 //! twice, from its records and from all changes of records, and compared with the original.
-//! `UPDATE_GOLDENFILES=1 cargo test -p machine` writes the output into the scripts of the newest
-//! level; review the diff afterwards.
+//! `UPDATE_GOLDENFILES=1 cargo test -p machine` writes the output into the scripts of unreleased
+//! levels and into those copies; review the diff afterwards.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::fmt::Write as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use bytes::Bytes;
 use machine::{
-    Action, Applied, ChangeKind, Command, ConnectionId, DeliveredEvents, EntryFlags, FeatureLevel,
+    Action, Applied, ChangeId, ChangeKind, Command, ConnectionId, DeliveredEvents, EntryFlags, FeatureLevel,
     HistoryLimits, Identities, Machine, Operation, Outcome, OverQuota, PASSWORD_BYTES, Quota, QuotaLimit,
     QuotaLimits, Reconfiguration, Record, RecordKey, StateStats, UpdateId, WatchChange, WatchKind,
     WatchLimits, WatchTombstone,
@@ -84,35 +86,84 @@ use proto::{
 
 use crate::replay::{CatchUp, recipient};
 
-/// The first level whose scripts `UPDATE_GOLDENFILES=1` may change.
-const FIRST_UNRELEASED_LEVEL: u32 = 4;
+/// The scripts of released levels that have another output at the newest level, each with the
+/// cause.
+const CHANGED_BY_LATER_LEVELS: &[(&str, &str)] = &[
+    ("catch_up_beyond_the_history", "from level 3, an old deletion needs a replicated watch as its witness"),
+    ("quota_counts_znodes_and_bytes", "level 4 refuses limits that cannot be read"),
+    ("quota_rejects_excess_writes", "level 4 refuses limits that cannot be read"),
+    ("set_watches_compares_stats", "from level 3, an old deletion needs a replicated watch as its witness"),
+    ("watches_are_bounded", "level 4 replicates persistent watches beyond the limits"),
+    ("member_zero", "it shows a refusal before its own raise"),
+    ("keeper_create_if_not_exists", "level 3 asks only for the right to read an existing znode"),
+    ("keeper_writes_need_the_level", "it shows a refusal before its own raise"),
+    ("counters_are_raised", "it shows a refusal before its own raise"),
+    ("deletions_beyond_the_history_need_a_witness", "at level 4, the watchers of a path share one log"),
+    ("keeper_create_if_not_exists_below_a_closed_root", "it shows a refusal before its own raise"),
+    ("noted_deletions_survive_the_raise", "it shows what its own raise does to noted deletions"),
+    ("persistent_watches_have_no_limit", "it shows a limit before its own raise"),
+];
+
+fn traces() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/traces/machine")
+}
+
+fn scripts_of(level: u32) -> BTreeSet<PathBuf> {
+    let entries = std::fs::read_dir(traces().join(format!("level-{level}")));
+    let entries = entries.expect("each level has a directory with scripts");
+    let scripts = BTreeSet::from_iter(entries.map(|entry| entry.expect("its entries are readable").path()));
+    assert!(!scripts.is_empty(), "level {level} has no scripts");
+    scripts
+}
 
 #[test]
 fn golden_traces_match() {
-    let mut count = 0;
     for level in 0..=FeatureLevel::NEWEST.number() {
-        let directory = Path::new(env!("CARGO_MANIFEST_DIR"))
-            .join(format!("../../tests/data/traces/machine/level-{level}"));
-        let scripts: BTreeSet<_> = std::fs::read_dir(&directory)
-            .expect("each level has a directory with scripts")
-            .map(|entry| entry.expect("its entries are readable").path())
-            .collect();
-
-        for script in &scripts {
+        for script in scripts_of(level) {
             println!("{}", script.display());
-            if level >= FIRST_UNRELEASED_LEVEL {
+            if level > FeatureLevel::LAST_RELEASED.number() {
                 goldenscript::run(&mut Runner::default(), script)
                     .expect("the script runs and its output matches");
                 continue;
             }
-            let expected = std::fs::read_to_string(script).expect("the script is readable");
+            let expected = std::fs::read_to_string(&script).expect("the script is readable");
             let output = goldenscript::generate(&mut Runner::default(), &expected).expect("the script runs");
             assert_eq!(output, expected, "a released level has another outcome in {}", script.display());
         }
-        count += scripts.len();
     }
+}
 
-    assert!(count > 20, "only {count} scripts");
+/// Members serve only the last levels, so the older scripts must specify those too.
+#[test]
+fn traces_of_released_levels_hold_at_the_newest_level() {
+    let mut changed = Vec::new();
+    for script in (0..=FeatureLevel::LAST_RELEASED.number()).flat_map(scripts_of) {
+        println!("{}", script.display());
+        let expected = std::fs::read_to_string(&script).expect("the script is readable");
+        let output =
+            goldenscript::generate(&mut Runner::at_newest_level(), &expected).expect("the script runs");
+        if without_session_times(&output) == without_session_times(&expected) {
+            continue;
+        }
+
+        let name = script.file_name().expect("a script has a name").to_string_lossy().into_owned();
+        let copy = traces().join("changed-at-newest-level").join(&name);
+        if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
+            std::fs::write(&copy, &output).expect("the copy is writable");
+        }
+        assert_eq!(output, std::fs::read_to_string(&copy).unwrap_or_default(), "{}", copy.display());
+        changed.push(name);
+    }
+    assert_eq!(changed, Vec::from_iter(CHANGED_BY_LATER_LEVELS.iter().map(|(name, _)| *name)));
+}
+
+/// Masks all of a session id but its member, because later levels put the time into it.
+fn without_session_times(output: &str) -> String {
+    let mask = |word: &str| match word.rsplit_once("0x") {
+        Some((before, id)) if id.trim_end().len() == 15 => format!("{before}0x{}…{}", &id[..1], &id[15..]),
+        _ => word.to_owned(),
+    };
+    output.split_inclusive([' ', '\n']).map(mask).collect()
 }
 
 #[derive(Default)]
@@ -128,6 +179,8 @@ struct Runner {
     flags: EntryFlags,
     history_limits: HistoryLimits,
     watch_limits: WatchLimits,
+    /// Whether the script has begun at the newest level, so that its own raises are skipped.
+    skips_raises: bool,
 }
 
 /// A client, which has a name in the script, with the state of its session.
@@ -179,6 +232,10 @@ impl goldenscript::Runner for Runner {
                 let cluster = ClusterId::new(number).ok_or("a cluster id is not zero")?;
                 let applied = self.apply(Action::SetClusterId { cluster });
                 self.format_outcome("-", &applied, false)
+            }
+            "level" if self.skips_raises => {
+                words.next()?;
+                format!("{} - feature level raised\n", self.machine.last_zxid())
             }
             "level" => {
                 let to = FeatureLevel::from_number(words.next()?.parse()?).ok_or("no such level")?;
@@ -261,6 +318,14 @@ impl goldenscript::Runner for Runner {
 }
 
 impl Runner {
+    fn at_newest_level() -> Self {
+        let mut runner = Self { skips_raises: true, ..Self::default() };
+        for to in std::iter::successors(FeatureLevel::FIRST.next(), |level| level.next()) {
+            runner.apply(Action::RaiseFeatureLevel { to });
+        }
+        runner
+    }
+
     /// Runs the command `verb` of the client `name`. `full` prints all fields of a Stat.
     fn act(&mut self, name: &str, verb: &str, words: &mut Words, full: bool) -> Fallible<String> {
         let mut client = self.clients.entry(name.to_owned()).or_default().clone();
@@ -364,7 +429,15 @@ impl Runner {
                 let applied = self.apply(Action::ConfirmEvents {
                     id: 0,
                     received: vec![(session, self.machine.last_zxid())],
+                    sent: Vec::new(),
                 });
+                self.format_outcome(name, &applied, full)
+            }
+            "sent" => {
+                let session = client.session.ok_or("the client has no session")?;
+                let zxid = words.number("until")?.map_or(self.machine.last_zxid(), Zxid::new);
+                let sent = vec![(session, ChangeId { zxid: zxid.next(), ordinal: 0 })];
+                let applied = self.apply(Action::ConfirmEvents { id: 0, received: Vec::new(), sent });
                 self.format_outcome(name, &applied, full)
             }
             "missed" => {
@@ -608,6 +681,9 @@ fn format_catch_up(catch_up: &CatchUp) -> String {
     }
     if catch_up.predates_logs {
         out.push_str("deletions from before the logs may be missing\n");
+    }
+    if catch_up.has_skipped_unconfirmed {
+        out.push_str("deletions that were sent before cannot be repeated\n");
     }
     if !catch_up.is_complete {
         out.push_str("not the whole story\n");

@@ -175,8 +175,7 @@ impl Reconfigurer {
 
 /// A member whose copy of the leader's membership entry has other voters. Raft never compares
 /// entries with the same id, and each member writes the first one itself, from its own file.
-/// An ensemble that 0fde538a has bootstrapped may have two versions of that entry, each with its
-/// own quorum, because that release does not compare first entries before an election.
+/// Stored data may therefore have two versions of that entry, each with its own quorum.
 fn other_voters(
     announced: &BTreeMap<MemberId, Announcement>,
     own: &StoredMembership,

@@ -42,9 +42,7 @@ impl Peers {
         let mut client = self.ensemble_client(leader).ok_or_else(no_address)?;
         let reply = with_timeout(READ_INDEX_TIMEOUT, client.read_index(request)).await?;
 
-        if reply.number == request.number {
-            stream.open(|requests| async move { client.read_indexes(requests).await }, || {});
-        }
+        stream.open(|requests| async move { client.read_indexes(requests).await }, || {});
         Ok(reply)
     }
 }

@@ -32,10 +32,6 @@ use crate::peer::transport::PeerChannel;
 /// A connection that adds the caller's identity to each call.
 pub(crate) type IdentifiedChannel = InterceptedService<PeerChannel, CallIdentity>;
 
-/// The previous release rejects calls that lack this key and value. This one does not read them.
-const PROTOCOL_KEY: &str = "corral-words";
-const PROTOCOL: u64 = 2;
-
 const FROM_KEY: &str = "corral-from";
 const TO_KEY: &str = "corral-to";
 /// The feature levels that the caller has applied, supports and allows, separated by commas.
@@ -74,7 +70,6 @@ impl Interceptor for CallIdentity {
 
         let value =
             |text: &str| MetadataValue::try_from(text).map_err(|_| Status::internal("invalid version"));
-        metadata.insert(PROTOCOL_KEY, PROTOCOL.into());
         metadata.insert(LEVELS_KEY, value(&format!("{applied},{supported},{allowed}"))?);
         metadata.insert(RELEASE_KEY, value(&release)?);
 

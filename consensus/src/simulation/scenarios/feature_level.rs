@@ -44,8 +44,8 @@ fn first_leader_leaves_time_to_go_back_after_a_late_upgrade() {
         start(&cluster, [3]);
 
         sleep(RAISE_AFTER - Duration::from_secs(1)).await;
-        assert_eq!((cluster.leader(), level()), (Some(first_leader), FeatureLevel::OLDEST_SERVED));
-        wait_for(&cluster, "the level is raised", || (level() > FeatureLevel::OLDEST_SERVED).then_some(()))
+        assert_eq!((cluster.leader(), level()), (Some(first_leader), FeatureLevel::LAST_RELEASED));
+        wait_for(&cluster, "the level is raised", || (level() > FeatureLevel::LAST_RELEASED).then_some(()))
             .await;
     });
 }

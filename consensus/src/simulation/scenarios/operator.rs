@@ -26,8 +26,8 @@ fn five_voters_survive_slips() {
     run_seeds(SEEDS, &|seed| run_seed(seed, make, |verbose| slips::run(seed, 5, verbose)));
 }
 
-/// The previous release could start an ensemble in which two members know three voters, and the
-/// others five. Both groups would be a quorum.
+/// Two members have stored three voters in their first entry, and the others five. Both groups
+/// would be a quorum.
 fn leader_repairs_first_entries_that_differ() {
     runtime().block_on(async {
         let cluster = ensemble(Some(Bug::FirstEntryNotCompared), 5, 0);

@@ -116,6 +116,10 @@ fn fields(record: &Record) -> Vec<(&'static str, String)> {
             ("password", format!("{:08x}", crc32fast::hash(&session.password))),
             ("zxids seen at reconnects", format!("{:?}", session.seen_at_reconnect)),
             ("events received up to", session.received.to_string()),
+            (
+                "deletions sent before",
+                format!("{}, change {}", session.sent_until.zxid, session.sent_until.ordinal),
+            ),
             ("last watch update", session.last_watch_update.to_string()),
         ],
         Record::Znode(znode) => vec![

@@ -18,8 +18,8 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 use machine::ConnectionId;
 use machine::{
-    ArmedWatch, FeatureLevel, FiredEvent, GlobalsRecord, Reconfiguration, Record, RecordKey, Session,
-    UpdateId, WatchKind, WatchRecord, WatchTombstone, ZnodeKind, ZnodeRecord,
+    ArmedWatch, ChangeId, FeatureLevel, FiredEvent, GlobalsRecord, Reconfiguration, Record, RecordKey,
+    Session, UpdateId, WatchKind, WatchRecord, WatchTombstone, ZnodeKind, ZnodeRecord,
 };
 use prost::Message;
 use proto::state;
@@ -65,6 +65,8 @@ pub(super) fn encode(record: &Record) -> Vec<u8> {
             arrivals: session.seen_at_reconnect.iter().map(|seen| seen.get()).collect(),
             received: session.received.get(),
             reported: session.last_watch_update,
+            sent_zxid: session.sent_until.zxid.get(),
+            sent_ordinal: session.sent_until.ordinal,
         }
         .encode_to_vec(),
         Record::Znode(znode) => {
@@ -136,6 +138,7 @@ pub(super) fn decode(key: RecordKey, bytes: Bytes) -> Result<Record, String> {
                 address: session.address.into(),
                 seen_at_reconnect: session.arrivals.into_iter().map(Zxid::new).collect(),
                 received: Zxid::new(session.received),
+                sent_until: ChangeId { zxid: Zxid::new(session.sent_zxid), ordinal: session.sent_ordinal },
                 last_watch_update: session.reported,
             })
         }
@@ -331,6 +334,7 @@ mod tests {
                 address: Text::from("10.0.0.1"),
                 seen_at_reconnect: [18, 19].into_iter().map(Zxid::new).collect(),
                 received: Zxid::new(20),
+                sent_until: ChangeId { zxid: Zxid::new(23), ordinal: 2 },
                 last_watch_update: 21,
             }),
         ] {

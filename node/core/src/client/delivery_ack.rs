@@ -19,6 +19,10 @@
 //! 2. A read at or after that time empties the socket.
 //! 3. The next such read confirms the zxid, because its data was sent after the checkpoint's time.
 //!
+//! At a high rate, that would leave millions of events unconfirmed. But buffers are finite, so an
+//! event has also arrived once the socket has accepted more bytes after it than they can hold. A
+//! *mark* remembers how many bytes the socket had accepted together with the events up to a zxid.
+//!
 //! The inference is pure: the caller passes in the time.
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -28,6 +32,9 @@ use proto::limits::{DELIVERY_BACKLOG_MAX, DELIVERY_BYTES_PER_SECOND_MIN};
 
 /// Each confirmation is a log entry, so a connection has at most this many in a session timeout.
 const CHECKPOINTS_PER_TIMEOUT: u32 = 2;
+
+/// For the same reason, it sets only this many marks in the bytes that the buffers can hold.
+const MARKS_PER_BUFFER: u64 = 32;
 
 /// The delivery state of one connection.
 #[derive(Debug)]
@@ -48,11 +55,19 @@ pub(super) struct DeliveryAck {
     checkpoints: VecDeque<(Instant, Zxid)>,
     /// The newest checkpoint whose time had come at the last read. The next read confirms it.
     confirmable: Option<Zxid>,
+    /// The most that all buffers between the member and the client can hold.
+    buffer_bytes: u64,
+    /// The bytes that the socket has accepted.
+    sent_bytes: u64,
+    /// The zxid up to which all events are encoded, if no mark has it yet.
+    next_mark: Option<Zxid>,
+    /// The first so many bytes contain the events up to the zxid. Oldest first.
+    marks: VecDeque<(u64, Zxid)>,
 }
 
 impl DeliveryAck {
     /// Creates the state of a connection whose client has named `client_zxid`.
-    pub(super) const fn new(now: Instant, timeout: Duration, client_zxid: Zxid) -> Self {
+    pub(super) const fn new(now: Instant, timeout: Duration, client_zxid: Zxid, buffer_bytes: u64) -> Self {
         Self {
             timeout,
             last_reply: client_zxid,
@@ -62,6 +77,10 @@ impl DeliveryAck {
             next_checkpoint_at: now,
             checkpoints: VecDeque::new(),
             confirmable: None,
+            buffer_bytes,
+            sent_bytes: 0,
+            next_mark: None,
+            marks: VecDeque::new(),
         }
     }
 
@@ -73,6 +92,11 @@ impl DeliveryAck {
     /// Records an encoded event.
     pub(super) const fn event_encoded(&mut self) {
         self.has_events_after_reply = true;
+    }
+
+    /// Records that the events of all transactions up to `zxid` are encoded.
+    pub(super) const fn events_encoded_until(&mut self, zxid: Zxid) {
+        self.next_mark = Some(zxid);
     }
 
     /// Records an encoded reply. The events of all transactions up to `zxid` precede it.
@@ -87,7 +111,8 @@ impl DeliveryAck {
     }
 
     /// Records that the socket has accepted `bytes`, and whether that was all encoded data.
-    pub(super) fn sent(&mut self, now: Instant, bytes: usize, is_all_sent: bool) {
+    /// Returns the zxid up to which the client has received all events, if that is new.
+    pub(super) fn sent(&mut self, now: Instant, bytes: usize, is_all_sent: bool) -> Option<Zxid> {
         let transfer_micros = bytes as u64 * 1_000_000 / u64::from(DELIVERY_BYTES_PER_SECOND_MIN);
         let backlog_ends = self.backlog_ends.max(now) + Duration::from_micros(transfer_micros);
         self.backlog_ends = backlog_ends.min(now + DELIVERY_BACKLOG_MAX);
@@ -97,6 +122,23 @@ impl DeliveryAck {
             self.checkpoints.push_back((self.backlog_ends + self.timeout, zxid));
             self.next_checkpoint_at = now + self.timeout / CHECKPOINTS_PER_TIMEOUT;
         }
+        self.pass_marks(bytes, is_all_sent)
+    }
+
+    /// Sets a mark if one is due, and returns the zxid of the newest mark that has left all
+    /// buffers.
+    fn pass_marks(&mut self, bytes: usize, is_all_sent: bool) -> Option<Zxid> {
+        self.sent_bytes += bytes as u64;
+        let marked_bytes = self.marks.back().map_or(0, |(bytes, _)| *bytes);
+        let is_mark_due =
+            is_all_sent && self.sent_bytes - marked_bytes >= self.buffer_bytes / MARKS_PER_BUFFER;
+        if is_mark_due && let Some(zxid) = self.next_mark.take() {
+            self.marks.push_back((self.sent_bytes, zxid));
+        }
+
+        let arrived_bytes = self.sent_bytes.checked_sub(self.buffer_bytes)?;
+        let arrived = std::iter::from_fn(|| self.marks.pop_front_if(|(bytes, _)| *bytes <= arrived_bytes));
+        arrived.map(|(_, zxid)| zxid).max()
     }
 
     /// Records a read that emptied the socket. Returns the zxid up to which the client has received
@@ -122,12 +164,14 @@ impl DeliveryAck {
 mod tests {
     use super::*;
 
+    const BUFFER_BYTES: u64 = 32 << 20;
+
     /// A client with a timeout of 6 s pings every 2 s. `events` has the second and the bytes of
     /// each burst of events, whose zxid is that second. Returns the second and the zxid of each
     /// confirmation.
     fn confirmations(events: &[(u64, usize)]) -> Vec<(u64, Zxid)> {
         let start = Instant::now();
-        let mut delivery_ack = DeliveryAck::new(start, Duration::from_secs(6), Zxid::ZERO);
+        let mut delivery_ack = DeliveryAck::new(start, Duration::from_secs(6), Zxid::ZERO, BUFFER_BYTES);
         let mut last_zxid = Zxid::ZERO;
         let mut confirmations = Vec::new();
         for second in 0..200 {
@@ -162,10 +206,23 @@ mod tests {
         assert_eq!(confirmations(&[(1, 10 << 20)]), [(70, Zxid::new(1))], "the backlog has a limit");
     }
 
+    /// Each write has one MiB, and the events up to its number.
+    #[test]
+    fn event_is_confirmed_as_soon_as_the_buffers_cannot_hold_it_and_no_sooner() {
+        let now = Instant::now();
+        let mut delivery_ack = DeliveryAck::new(now, Duration::from_secs(6), Zxid::ZERO, BUFFER_BYTES);
+        for write in 1..100_u64 {
+            delivery_ack.events_encoded_until(Zxid::new(write));
+            assert_eq!(delivery_ack.sent(now, 1 << 19, false), None);
+            let arrived = write.checked_sub(32).filter(|arrived| *arrived > 0);
+            assert_eq!(delivery_ack.sent(now, 1 << 19, true), arrived.map(Zxid::new));
+        }
+    }
+
     #[test]
     fn data_that_the_socket_has_not_accepted_is_never_confirmed() {
         let start = Instant::now();
-        let mut delivery_ack = DeliveryAck::new(start, Duration::from_secs(6), Zxid::ZERO);
+        let mut delivery_ack = DeliveryAck::new(start, Duration::from_secs(6), Zxid::ZERO, BUFFER_BYTES);
         delivery_ack.event_encoded();
         delivery_ack.reply_encoded(Zxid::new(7));
         delivery_ack.sent(start, 10, false);

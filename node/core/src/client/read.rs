@@ -100,7 +100,9 @@ pub(super) fn answer(
             out.push(Delivery::ListReply { xid, zxid });
             return outcome;
         }
-        LocalRequest::AddWatch { .. } if !client.watcher.may_add_persistent() => {
+        LocalRequest::AddWatch { path, recursive }
+            if !client.watcher.may_add_persistent(&path, persistent_kind(recursive)) =>
+        {
             client.persistent_watch_refused();
             Err(settings.limit_error)
         }
@@ -161,7 +163,9 @@ pub(super) fn interleaved(
             }
             Interleaved::Read(read)
         }
-        LocalRequest::AddWatch { path, recursive } if client.watcher.may_add_persistent() => {
+        LocalRequest::AddWatch { path, recursive }
+            if client.watcher.may_add_persistent(&path, persistent_kind(recursive)) =>
+        {
             client.catch_up.unlisted.renew(&path, persistent_kind(recursive));
             Interleaved::AddWatch(path, persistent_kind(recursive))
         }

@@ -103,6 +103,11 @@ impl EventReader {
         self.watches.as_ref().is_some_and(|watches| !watches.cursors.is_empty())
     }
 
+    /// The place before which it has passed all events.
+    pub(crate) const fn place(&self) -> EventId {
+        self.next
+    }
+
     /// Whether the reader has passed this event. An event may reach it through several watches.
     pub(crate) fn has_passed(&self, id: EventId) -> bool {
         id < self.next

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use consensus::{Consensus, Proposal};
 use parking_lot::Mutex;
-use proto::limits::{IDLE_WATCHER_INTERVAL, IDLE_WATCHERS_PER_TRANSACTION_MAX};
+use proto::limits::{IDLE_WATCHER_INTERVAL, WATCHERS_PER_TRANSACTION_MAX};
 use proto::{SessionId, Zxid};
 use tokio::sync::Notify;
 
@@ -43,10 +43,11 @@ impl IdleWatchers {
             tokio::time::sleep(IDLE_WATCHER_INTERVAL).await;
 
             let mut waiting = self.received.lock();
-            let received = std::iter::from_fn(|| waiting.pop_first()).take(IDLE_WATCHERS_PER_TRANSACTION_MAX);
+            let received = std::iter::from_fn(|| waiting.pop_first()).take(WATCHERS_PER_TRANSACTION_MAX);
             consensus.propose(Proposal::ConfirmEvents {
                 id: boot.wrapping_add(round),
                 received: received.collect(),
+                sent: Vec::new(),
             });
         }
     }

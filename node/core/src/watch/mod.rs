@@ -41,6 +41,7 @@
 //! * A watch may be replicated only after its client has moved. [`sent_events`] keeps such a late
 //!   watch from repeating the events of the new connection.
 //! * [`idle_watchers`] keeps clients without events within the history.
+//! * [`sent_deletions`] keeps a busy watcher from expiring for deletions that it has received.
 //! * A read-only session exists on this member only, so its watches are not replicated.
 
 mod idle_watchers;
@@ -49,6 +50,7 @@ mod manager;
 mod memory;
 mod pace;
 mod replicate;
+mod sent_deletions;
 mod sent_events;
 mod table;
 
@@ -58,3 +60,4 @@ pub(crate) use manager::{WatchManager, Watcher};
 pub(crate) use memory::WatchMemory;
 pub(crate) use pace::UpdatePace;
 pub(crate) use replicate::{WATCHES_LEFT_OUT, WatchReplicator, WatchUpdate};
+pub(crate) use sent_deletions::SentDeletions;

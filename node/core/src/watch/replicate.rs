@@ -82,15 +82,15 @@ impl WatchReplicator {
 
     /// Records up to which zxid the client has received all events. One-shot watches that were
     /// triggered until then can be forgotten.
-    pub(crate) const fn events_received(&mut self, zxid: Zxid) {
+    pub(crate) fn events_received(&mut self, zxid: Zxid) {
         if !self.is_disabled {
-            self.received_zxid = Some(zxid);
+            self.received_zxid = self.received_zxid.max(Some(zxid));
         }
     }
 
     /// Causes an update, even if it has nothing to report.
     pub(crate) fn request_update(&mut self) {
-        self.events_received(self.received_zxid.unwrap_or(Zxid::ZERO));
+        self.events_received(Zxid::ZERO);
     }
 
     /// Returns whether there is a next update, and none is in flight.

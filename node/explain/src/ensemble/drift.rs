@@ -64,9 +64,7 @@ pub(super) fn find(roster: &Roster, shows_values: bool) -> [Drift<'_>; 5] {
 }
 
 fn differing_keys(roster: &Roster, shows_values: bool) -> Vec<String> {
-    let members = Vec::from_iter(
-        roster.states.iter().filter_map(|(id, state)| Some((id, state.shared_keys.as_ref()?))),
-    );
+    let members = Vec::from_iter(roster.states.iter().map(|(id, state)| (id, &state.shared_keys)));
     let keys: BTreeSet<&String> = members.iter().flat_map(|(_, keys)| keys.keys()).collect();
     let differs = |key: &&String| members.iter().any(|(_, keys)| keys.get(*key) != members[0].1.get(*key));
 

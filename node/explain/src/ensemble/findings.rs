@@ -296,11 +296,7 @@ fn check_readiness(state: &MemberState, found: &mut Vec<Finding>) {
         && !state.is_excluded
         && !state.is_lagging
         && state.overdue.is_empty();
-    if state.has_old_level {
-        let text = "serves no clients, because the feature level is below 3";
-        let remedy = "Run `corral level raise` on the leader until it shows 3.";
-        found.push(Finding::warning("old level", text, remedy));
-    } else if is_catching_up {
+    if is_catching_up {
         let text = "is catching up, and is not serving clients yet";
         let remedy = "Do not stop another member until this one has caught up.";
         found.push(Finding::warning("catching up", text, remedy));

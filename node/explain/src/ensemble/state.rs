@@ -47,8 +47,6 @@ pub(crate) struct MemberState {
     pub(super) serves_writes: bool,
     /// Whether the member has lacked a committed entry for longer than `syncLimit`.
     pub(super) is_lagging: bool,
-    /// Whether only the feature level keeps the member from serving.
-    pub(super) has_old_level: bool,
     /// Blocked operations, each with its age in milliseconds.
     pub(super) overdue: Vec<(WorkKind, i64)>,
     /// Whether the member can count towards a quorum.
@@ -66,8 +64,8 @@ pub(crate) struct MemberState {
     pub(super) is_draining: bool,
 
     // The configuration.
-    /// The keys that should be equal on all members. The previous release does not report them.
-    pub(super) shared_keys: Option<BTreeMap<String, String>>,
+    /// The keys that should be equal on all members.
+    pub(super) shared_keys: BTreeMap<String, String>,
     /// The keys that were edited in `zoo.cfg` since the start.
     pub(super) edited_keys: Vec<String>,
     /// Whether the server lines were edited, but not reloaded.
@@ -188,7 +186,6 @@ impl MemberState {
             answer_ages,
             serves_writes: *context.serving.borrow() == Serving::ReadWrite && status.recovered,
             is_lagging: status.lagging,
-            has_old_level: status.has_old_level,
             overdue: stuck_work::overdue(context)
                 .iter()
                 .map(|(kind, age)| (*kind, age.as_millis() as i64))
@@ -203,7 +200,7 @@ impl MemberState {
             foreign_caller: consensus.foreign_caller().filter(|id| !status.members.contains_key(id)),
             receives_snapshot: consensus.receives_snapshot(),
             is_draining: context.drain.is_on(),
-            shared_keys: Some(config.shared_keys.clone()),
+            shared_keys: config.shared_keys.clone(),
             edited_keys,
             needs_reload,
             kept_addresses: consensus.kept_addresses().into_iter().collect(),

@@ -57,12 +57,11 @@ impl Coordinator {
             Request::Retire if !answers.overview.is_rolling_back() => Installation::Check {
                 epoch: reports().filter_map(|report| report.epoch).max(),
                 has_ttl_znodes: reports().any(|report| report.has_ttl_znodes),
-                reads_refusal: true,
             },
             // Clients may have created TTL znodes since the first check. At this point the state is
             // final, and Corral can still resume.
             Request::Release if reports().flat_map(|report| &report.export).any(Export::has_ttl_znodes) => {
-                Installation::Check { epoch: None, has_ttl_znodes: true, reads_refusal: true }
+                Installation::Check { epoch: None, has_ttl_znodes: true }
             }
             _ => return Ok(()),
         };

@@ -59,8 +59,10 @@ fn command_json(action: &Action) -> Value {
             let watches = Vec::from_iter(changes.iter().map(change));
             json!({ "act": "update-watches", "session": session.to_string(), "watches": watches })
         }
-        Action::ConfirmEvents { received, .. } => {
-            let sessions = Vec::from_iter(received.iter().map(|(session, _)| session.to_string()));
+        Action::ConfirmEvents { received, sent, .. } => {
+            let sessions =
+                received.iter().map(|(session, _)| session).chain(sent.iter().map(|(session, _)| session));
+            let sessions = Vec::from_iter(sessions.map(ToString::to_string));
             json!({ "act": "confirm-events", "sessions": sessions })
         }
         Action::SetMemberList { lines } => {
@@ -106,8 +108,8 @@ fn command_line(action: &Action) -> String {
             format!("expire session {session} if its attachment is still {attachment}")
         }
         Action::ExpireZnode { path, .. } => format!("delete {path} if it has expired"),
-        Action::ConfirmEvents { received, .. } => {
-            format!("confirm the events of {} sessions", received.len())
+        Action::ConfirmEvents { received, sent, .. } => {
+            format!("confirm the events of {} sessions", received.len() + sent.len())
         }
         Action::RaiseFeatureLevel { to } => format!("raise the feature level to {to}"),
     }

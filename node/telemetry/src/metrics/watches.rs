@@ -20,7 +20,7 @@ pub struct WatchMetrics {
     /// Times that a client has received only the last event of each znode, because the history did
     /// not reach back far enough.
     pub condensed_catch_ups: Counter,
-    /// Times that even those were not known. From feature level 4 on, the session has then expired.
+    /// Times that even those were not known. The session has expired if it provably lacked them.
     pub incomplete_catch_ups: Counter,
     /// Watch updates that this member has proposed.
     pub updates: Counter,

@@ -153,7 +153,7 @@ fn deb_of_the_previous_release_is_upgraded_and_restored_under_load() {
         }
         create(addresses[0], &format!("/topics/{round}"));
         hosts[0].shell("corral digest");
-        assert!(hosts[0].shell("corral level").starts_with("feature level 3"));
+        assert!(hosts[0].shell("corral level").starts_with("feature level 4"));
         versions.push(hosts[0].shell("corral version"));
     }
     assert_ne!(versions[0], versions[1]);

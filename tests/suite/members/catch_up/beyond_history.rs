@@ -114,6 +114,72 @@ fn watcher_gets_its_old_deletions_from_a_snapshot_or_expires_if_they_are_forgott
     ensemble.wait_for_verdict(1, &["explain", "session", &id], "events_lost");
 }
 
+/// Lets watchers of `/0`, `/1` and so on receive these many jobs each, without confirming any.
+fn watchers_with_all_events(ensemble: &Ensemble, watchers: usize, jobs: usize) -> Vec<Client> {
+    Vec::from_iter((0..watchers).map(|number| {
+        let parent = format!("/{number}");
+        create(ensemble, &[&parent]);
+        let mut client = Client::watching(ensemble, TIMEOUT_MS, &[(Watch::Recursive, &parent)]);
+        for first in (0..jobs).step_by(10) {
+            churn_long_paths(ensemble, &parent, first..first + 10);
+            assert_eq!(client.ping().len(), 20);
+        }
+        client
+    }))
+}
+
+#[test]
+#[ignore = "a load test: run `make test-integration`"]
+fn watcher_with_all_events_of_a_bulk_job_survives_restarts_with_bounded_repeats() {
+    let mut ensemble = start(LINES);
+    let mut client = watchers_with_all_events(&ensemble, 1, 3_200).remove(0);
+    for _ in 0..2 {
+        assert!(ensemble.stop(1).success());
+        ensemble.start_all();
+        client.reconnect(&ensemble);
+        let repeated_mib = client.ping().iter().map(String::len).sum::<usize>() >> 20;
+        assert!((46..52).contains(&repeated_mib), "{repeated_mib} MiB of repeats");
+    }
+    ensemble.wait_for_metric(1, LOSSES, 0);
+}
+
+/// No watcher receives enough to confirm an event, so the logs must forget unconfirmed deletions.
+#[test]
+#[ignore = "a load test: run `make test-integration`"]
+fn watchers_with_all_events_survive_a_kill_although_their_deletions_are_forgotten() {
+    let mut ensemble = start(LINES);
+    let mut clients = watchers_with_all_events(&ensemble, 8, 400);
+    ensemble.kill(1);
+    ensemble.start_all();
+
+    for client in &mut clients {
+        client.reconnect(&ensemble);
+        client.ping();
+    }
+    ensemble.wait_for_line(1, &["were sent to the client before it reconnected"]);
+}
+
+/// The old deletions fill the logs, but each of their paths has fewer than the absent watcher
+/// needs.
+#[test]
+#[ignore = "a load test: run `make test-integration`"]
+fn deletions_that_everybody_has_leave_their_room_to_an_absent_watcher() {
+    let ensemble = start(LINES);
+    create(&ensemble, &["/jobs", "/unwatched"]);
+    let mut clients = watchers_with_all_events(&ensemble, 40, 10);
+    for client in &mut clients {
+        client.call(&Op::exists("/", false));
+        client.reconnect(&ensemble);
+    }
+
+    let mut absent = Client::watching(&ensemble, TIMEOUT_MS, &[(Watch::Recursive, "/jobs")]);
+    absent.reconnect(&ensemble);
+    churn_long_paths(&ensemble, "/jobs", 0..200);
+    churn_long_paths(&ensemble, "/unwatched", 0..2_800);
+    assert_eq!(absent.ping().len(), 200);
+    ensemble.wait_for_metric(1, LOSSES, 0);
+}
+
 #[test]
 #[ignore = "a load test: run `make test-integration`"]
 fn walk_of_a_large_subtree_finds_its_last_znode() {

@@ -5,6 +5,7 @@
 
 use std::io::{Read, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::ScopedJoinHandle;
 use std::time::{Duration, Instant};
 
 use harness::codes::NO_NODE;
@@ -18,6 +19,9 @@ use super::{create, start};
 
 const TIMEOUT_MS: i32 = 600_000;
 const VALUE_BYTES: usize = 1_000_000;
+
+/// A reply with a stat: its length, its header and the stat.
+const STAT_REPLY_BYTES: usize = 4 + 16 + 68;
 
 #[test]
 fn slow_readers_of_large_values_delay_no_other_read_and_no_reconnect() {
@@ -59,6 +63,55 @@ fn slow_readers_of_large_values_delay_no_other_read_and_no_reconnect() {
         let mut returned = ensemble.reattach(1, &session, 0);
         returned.succeed_all([Op::ping()]);
         ensemble.wait_for_metric_in(1, "corral_client_buffer_bytes", (READERS * VALUE_BYTES) as i64..);
+    });
+}
+
+/// The pings of such a client are behind its large writes, so only a reply can keep it connected.
+#[test]
+fn client_that_is_held_back_gets_its_replies_while_slow_readers_fill_the_pool() {
+    const READERS: usize = 45;
+    let ensemble = start(1, "corral.memoryMaxMiB=204");
+    let value = vec![7; VALUE_BYTES];
+    let batch = |number: usize| {
+        let path = format!("/{number}");
+        ensemble.open(1).succeed(&Op::create(&path, &value, PERSISTENT));
+        [Op::get_data(&path, false), Op::set_data(&path, &value, -1), Op::set_data(&path, &value, -1)]
+    };
+
+    let is_done = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        let _done = wait::StopOnDrop(&is_done);
+        let exchange = |requests: [Op; 3], timeout_ms, pause| {
+            let mut stream = Connection::open(ensemble.address(1), timeout_ms).0.into_stream();
+            rustix::net::sockopt::set_socket_recv_buffer_size(&stream, 64 << 10).unwrap();
+            stream.set_read_timeout(Some(wait::TIMEOUT)).unwrap();
+            let mut sender = stream.try_clone().unwrap();
+            scope.spawn(move || requests.iter().try_for_each(|op| sender.write_all(&encode_request(1, op))));
+
+            let is_done = &is_done;
+            scope.spawn(move || {
+                let mut left = VALUE_BYTES + 3 * STAT_REPLY_BYTES + size_of::<i32>();
+                while left > 0 {
+                    let part = left.min(4_000);
+                    stream.read_exact(&mut vec![0; part])?;
+                    left -= part;
+                    std::thread::sleep(if is_done.load(Ordering::Relaxed) { Duration::ZERO } else { pause });
+                }
+                std::io::Result::Ok(())
+            })
+        };
+
+        // Each of them needs 50 s for its value, which its own write replaces meanwhile.
+        let pause = Duration::from_millis(200);
+        let slow = Vec::from_iter((0..READERS).map(|number| exchange(batch(number), 40_000, pause)));
+        ensemble.wait_for_metric_in(1, "corral_client_buffer_bytes", 16 << 20..);
+
+        let fast = exchange(batch(READERS), 15_000, Duration::ZERO);
+        fast.join().unwrap().expect("the fast client keeps its connection");
+        assert!(!slow.iter().any(ScopedJoinHandle::is_finished), "it has waited for a slow client");
+
+        is_done.store(true, Ordering::Relaxed);
+        slow.into_iter().for_each(|slow| slow.join().unwrap().expect("a steady reader keeps its connection"));
     });
 }
 

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use checkers::watch_checker::history::Change;
 use checkers::watch_checker::paths::PathId;
 use harness::Op;
 use harness::codes::event_kind;
@@ -53,13 +54,16 @@ struct Cache {
     wanted: Vec<(Watch, &'static str)>,
     /// The zxid of the reply to the last `addWatch`.
     loaded_at: i64,
+    /// Whether it sends only pings, so that the zxid which it names stays old.
+    only_listens: bool,
 }
 
 impl Cache {
     fn new(testbed: Arc<Testbed>) -> Self {
         let session = Session::new(testbed.clone());
         let wanted = (0..session.rng.in_range(1..4)).map(|_| session.rng.choose(&WATCHES)).collect();
-        Self { testbed, session, wanted, loaded_at: 0 }
+        let only_listens = session.rng.chance(500);
+        Self { testbed, session, wanted, loaded_at: 0, only_listens }
     }
 
     async fn act(&mut self) -> Result<Progress, Interruption> {
@@ -79,7 +83,7 @@ impl Cache {
             return Ok(Progress::Compared);
         }
 
-        let absence = session.rng.millis(0..session.rng.choose(&[100, 500, 2_000]));
+        let absence = session.rng.millis(0..session.rng.choose(&[20, 100, 500, 4_000]));
         match session.rng.in_range(0..10) {
             0 => {
                 session.disconnect();
@@ -87,7 +91,7 @@ impl Cache {
             }
             1 => sleep(absence).await,
             2 => drop(session.call(&Op::ping()).await?),
-            3..6 => drop(session.call(&Op::exists("/", false)).await?),
+            3..6 if !self.only_listens => drop(session.call(&Op::exists("/", false)).await?),
             _ => drop(session.receive(session.rng.millis(1..100)).await?),
         }
         Ok(Progress::Running)
@@ -153,14 +157,26 @@ impl Cache {
         sim.record(EQUAL, &[]);
     }
 
-    /// An expiry needs a watched deletion that has left the history, and that no reply has covered.
+    /// Whether the client has received the event of a change, or a later one of the same znode.
+    fn has_heard_of(&self, change: Change) -> bool {
+        let applied = &self.testbed.applied;
+        let mut of_znode =
+            self.session.events.iter().filter(|event| event.path == applied.paths().name(change.path));
+        of_znode.any(|event| {
+            change.zxid <= if event.zxid > 0 { event.zxid } else { applied.pruned_to(event.arrived_at) }
+        })
+    }
+
+    /// An expiry needs a watched deletion that has left the history, and that the client lacks.
     fn check_expiry(&self) {
         let Testbed { sim, applied, .. } = &*self.testbed;
         let mut deletions = applied.old_deletions_after(self.session.request.last_zxid);
 
         // A watch counts even if the reply to its `addWatch` was lost.
         let was_adding = !self.wanted.is_empty();
-        if !deletions.any(|path| was_adding || self.covers(path)) {
+        if !deletions
+            .any(|deletion| (was_adding || self.covers(deletion.path)) && !self.has_heard_of(deletion))
+        {
             sim.report_violation(&format!(
                 "the session of {:?} has expired without a loss",
                 self.session.watches

@@ -3,7 +3,7 @@
 //! The members have a tiny history, tiny event queues and tiny deletion logs, and suffer random
 //! faults. One client changes a subtree in bursts. The [`cache`] clients watch parts of it, and
 //! pause, disconnect and stay away. In the end, each cache must equal the tree, or its session must
-//! have expired for a deletion that it really had missed.
+//! have expired for a deletion that it really lacked.
 
 mod cache;
 mod session;
@@ -66,17 +66,22 @@ fn caches_fall_behind_the_history_and_only_some_expire() {
 }
 
 #[test]
-fn dropped_deletion_is_found() {
-    let is_found = |seed| {
-        let violation = run(seed, Some(Bug::OldDeletionsDropped), false).violation;
-        violation.is_some_and(|text| text.contains("was deleted"))
-    };
-    assert!((0..20).any(is_found));
+fn dropped_deletion_and_needless_expiry_are_found() {
+    for (bug, violation) in
+        [(Bug::OldDeletionsDropped, "was deleted"), (Bug::UnconfirmedCountsAsMissed, "without a loss")]
+    {
+        let is_found =
+            |seed| run(seed, Some(bug), false).violation.is_some_and(|text| text.contains(violation));
+        assert!((0..100).any(is_found), "{bug:?}");
+    }
 }
 
 fn run(seed: u64, bug: Option<Bug>, verbose: bool) -> SimResult {
     let seed = (seed * 3..).find(|seed| has_tiny_stores(*seed)).unwrap();
-    run_with_workload(seed, bug, verbose, Arc::new(CacheWorkload::new(bug)))
+    // Without a known size of the buffers, no event is confirmed within a simulation.
+    let stores =
+        if seed.is_multiple_of(2) { Stores::Tiny } else { Stores::TinyWithBuffersOf(session::BUFFER_BYTES) };
+    run_with_workload(seed, bug, verbose, Arc::new(CacheWorkload::new(stores, bug)))
 }
 
 /// What all clients of one simulation share.
@@ -102,7 +107,7 @@ struct CacheWorkload {
 }
 
 impl CacheWorkload {
-    fn new(bug: Option<Bug>) -> Self {
+    fn new(stores: Stores, bug: Option<Bug>) -> Self {
         let children =
             DIRECTORIES.iter().flat_map(|parent| (0..CHILDREN).map(move |n| format!("{parent}/{n}")));
         let mut paths = Paths::default();
@@ -110,10 +115,10 @@ impl CacheWorkload {
         let znodes: Vec<_> = names.map(|name| paths.add(&name)).collect();
 
         Self {
-            members: Arc::new(Members::new(Stores::Tiny, CpuCosts::default())),
+            members: Arc::new(Members::new(stores, CpuCosts::default())),
             applied: Arc::new(AppliedChanges::new(paths, znodes.clone())),
             znodes,
-            reaches_newest_level: bug.is_none(),
+            reaches_newest_level: bug != Some(Bug::OldDeletionsDropped),
             is_over: watch::Sender::new(false),
             clients: Mutex::default(),
         }

@@ -18,6 +18,10 @@ const TIMEOUT_MS: i32 = 120_000;
 /// So small that a pause of the client leaves events in the member's queues.
 const STREAM_BYTES: usize = 256;
 
+/// The most that the stream and the client hold together: the stream, one read of it, and the
+/// beginning of a frame.
+pub(super) const BUFFER_BYTES: u64 = 2 * STREAM_BYTES as u64 + 64;
+
 /// How long the client waits for a packet before it tries another member.
 const READ_TIMEOUT: Duration = Duration::from_millis(800);
 

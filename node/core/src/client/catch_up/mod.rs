@@ -159,6 +159,11 @@ impl CatchUpState {
         }
     }
 
+    /// Returns whether, in addition, no late login can make a withheld event due.
+    pub(super) fn covers_all_watches(&self) -> bool {
+        self.is_complete() && !(self.is_due() && self.has_withheld_event)
+    }
+
     /// Records that an ACL has withheld a missed event.
     pub(super) const fn event_withheld(&mut self) {
         self.has_withheld_event = true;

@@ -4,11 +4,18 @@
 //! in flight, and the reply pool the memory of unsent replies. Each function estimates the cost of
 //! the next request in bytes, and asks its pool for room. A request without room waits.
 //!
+//! A client that the member [holds back](super::liveness) cannot be answered early with a ping, so
+//! it must not wait for long. Once it is *overdue*, it gets one reply *on credit*, ahead of the
+//! queue. A value in a reply costs nothing until a write replaces it, so the client's further
+//! requests wait until that reply is sent, or until the queue would have admitted it. A fast client
+//! thus never waits for slow ones, and a slow client waits only while it is receiving.
+//!
 //! The first request after a reconnect also pays for the *catch-up*: the search for the events
 //! that the client's watches have missed.
 
 use std::task::Waker;
 
+use bytes::Buf;
 use machine::{Machine, WatchKind};
 use proto::OpCode;
 use proto::limits::{
@@ -75,6 +82,16 @@ impl Connection<'_> {
         is_admitted
     }
 
+    /// Ends the credit of a reply that is sent, or that the pool admits by now.
+    pub(super) fn settle_credit(&mut self) {
+        let Self { outbox, mailbox, waker, .. } = self;
+        if outbox.is_on_credit {
+            let unsent_bytes = mailbox.reply_bytes() + outbox.remaining();
+            outbox.is_on_credit =
+                unsent_bytes > CONNECTION_ALLOWANCE_BYTES && !outbox.account.admit(unsent_bytes, waker);
+        }
+    }
+
     /// Whether so many of the client's watches wait for replication that it may set no more.
     pub(super) fn waits_for_watches(&self) -> bool {
         let replicator = &self.client.watch_replicator;
@@ -83,13 +100,15 @@ impl Connection<'_> {
     }
 }
 
-/// Returns whether the budget allows building the reply to this request now.
+/// Returns whether the budget allows building the reply to this request now, which may be on
+/// credit if its client `is_overdue`.
 pub(super) fn admit_reply(
     machine: &Machine,
     client: &ClientState,
     request: Option<&LocalRequest>,
     outbox: &mut Outbox,
     waker: &Waker,
+    is_overdue: bool,
 ) -> bool {
     let pinned_bytes_min = outbox.pinned_bytes_min();
     let account = &mut outbox.account;
@@ -97,15 +116,13 @@ pub(super) fn admit_reply(
         return true;
     }
 
+    let mut is_pinned = false;
     let bytes = match request {
         Some(LocalRequest::Read(read)) => match machine.estimate_reply(read, client.session) {
             // The reply will only refer to the value in the tree, so it needs no memory now.
-            bytes
-                if matches!(read, Read::GetData { .. })
-                    && bytes >= pinned_bytes_min
-                    && account.pool().admits_pinned_value() =>
-            {
-                0
+            bytes if matches!(read, Read::GetData { .. }) && bytes >= pinned_bytes_min => {
+                is_pinned = true;
+                if account.pool().admits_pinned_value() { 0 } else { bytes }
             }
             // The estimate assumes short names, so only the reply itself shows that it is small.
             bytes if account.pool().is_within_share(bytes) => {
@@ -120,7 +137,13 @@ pub(super) fn admit_reply(
         Some(LocalRequest::Auth(_) | LocalRequest::Sasl(_)) => return true,
         _ => 0,
     };
-    account.admit(bytes + catch_up_bytes(machine, client), waker)
+    if account.admit(bytes + catch_up_bytes(machine, client), waker) {
+        return true;
+    }
+
+    let needs_no_memory = is_pinned && client.catch_up.has_begun();
+    outbox.is_on_credit = is_overdue && (needs_no_memory || !account.pool().is_overdrawn());
+    outbox.is_on_credit
 }
 
 /// Estimates the memory for the search of the replicated watches, if that is still to come.

@@ -70,6 +70,7 @@ impl Connection<'_> {
         // continues.
         self.replicate_all_watches();
         self.publish_pending_changes(0);
+        self.context.sent_deletions.report_session(&self.context.consensus, self.client.session);
         self.context.consensus.keep_until_applied(self.inbox.take_charge(&self.context.budget));
     }
 

@@ -31,6 +31,8 @@ enum Deadline {
     /// The member has not read the client's socket for its session timeout, because it has waited
     /// for memory. The client may be dead, and only its reconnect can show that it is not.
     MemoryWait,
+    /// That wait has been long enough for a reply on credit.
+    Overdue,
     /// The client has waited for a write for half of its timeout, and sends no pings meanwhile.
     SlowWrite,
     /// A ping waits behind other requests, and its client would soon give up.
@@ -41,20 +43,24 @@ enum Deadline {
     WriteHold,
     /// A request asks again for a permit of `request_throttle_max_requests`.
     Throttle,
+    /// The next refusals may be sent.
+    Refusal,
 }
 
-const DEADLINES: [Deadline; 11] = [
+const DEADLINES: [Deadline; 13] = [
     Deadline::Lease,
     Deadline::Close,
     Deadline::Silence,
     Deadline::Stall,
     Deadline::MemoryWait,
+    Deadline::Overdue,
     Deadline::Touch,
     Deadline::SlowWrite,
     Deadline::KeepAlive,
     Deadline::WatchUpdate,
     Deadline::WriteHold,
     Deadline::Throttle,
+    Deadline::Refusal,
 ];
 
 impl Connection<'_> {
@@ -92,6 +98,8 @@ impl Connection<'_> {
             (Deadline::Silence, _) => self.liveness.silent_at(),
             (Deadline::Stall, _) => self.liveness.stall_check_at(),
             (Deadline::MemoryWait, _) => self.liveness.memory_wait_ends_at(),
+            (Deadline::Overdue, _) => self.liveness.overdue_at(),
+            (Deadline::Refusal, _) => self.refusal_pace.paused_until,
             (Deadline::Touch, _) => self.liveness.touch_at(),
             (Deadline::SlowWrite, _)
                 if self.pipeline.in_flight_count() == 0
@@ -117,6 +125,8 @@ impl Connection<'_> {
             Deadline::Silence => return Err(ConnectionEnd::SessionTimeout),
             Deadline::Stall => self.check_stall(now)?,
             Deadline::MemoryWait => return Err(ConnectionEnd::ClosedByServer(CloseReason::MemoryWait)),
+            Deadline::Overdue => self.liveness.set_overdue(),
+            Deadline::Refusal => self.refusal_pace.paused_until = None,
             Deadline::Touch => self.touch(),
             Deadline::SlowWrite => {
                 self.liveness.count_slow_write();
@@ -156,8 +166,11 @@ impl Connection<'_> {
             if has_given_up { account.exhausts_pool() } else { account.blocks_pool(now) }
         };
 
-        let accounts = [&self.inbox.account, &self.inbox.upload, &self.outbox.account];
-        if accounts.into_iter().any(must_yield) || self.mailbox.has_account(must_yield) {
+        // A client with one thread may not read its reply on credit, because it is held back.
+        let blocks_others = has_given_up || !self.outbox.is_on_credit || self.outbox.has_replaced_value();
+        let accounts = [&self.inbox.account, &self.inbox.upload];
+        let mut accounts = accounts.into_iter().chain(blocks_others.then_some(&self.outbox.account));
+        if accounts.any(must_yield) || self.mailbox.has_account(must_yield) {
             return Err(ConnectionEnd::ClosedByServer(CloseReason::Stalled));
         }
         Ok(())

@@ -16,7 +16,7 @@ use proto::request::Dialect;
 use proto::{Code, Reply, Xid, Zxid};
 use tokio::time::Instant;
 
-use super::Connection;
+use super::{Connection, Phase};
 use crate::client::catch_up::Due;
 use crate::client::close::ConnectionEnd;
 use crate::client::pipeline::LocalRequest;
@@ -77,6 +77,10 @@ impl Connection<'_> {
             return Ok(EncodeStep::Blocked);
         }
 
+        if !self.admit_refusal(now) {
+            return Ok(EncodeStep::Blocked);
+        }
+
         // Missed events leave the history only as fast as the client reads them. An elastic outbox
         // takes more, because its client may be blocked in a write.
         if is_replaying && !self.outbox.is_all_sent() && !self.outbox.is_elastic() {
@@ -101,6 +105,14 @@ impl Connection<'_> {
             Some(delivery) => self.encode_delivery(delivery, now)?,
         }
         Ok(EncodeStep::Advanced)
+    }
+
+    /// Returns false if the next delivery is a refusal that must wait for its pace.
+    fn admit_refusal(&mut self, now: Instant) -> bool {
+        let is_refusal = |delivery: &&Delivery| delivery.is_refusal(self.mailbox.limit_error);
+        self.taken.front().filter(is_refusal).is_none()
+            || self.phase != Phase::Serving
+            || self.refusal_pace.admit(now, || self.taken.iter().filter(is_refusal).count())
     }
 
     /// Encodes queued events that follow all deliveries.
@@ -212,6 +224,7 @@ impl Connection<'_> {
         let zxid = self.reader.complete_zxid().unwrap_or(Zxid::ZERO);
         self.push_reply(Xid::PING, zxid, &Ok(Reply::Empty), None);
         self.confirm_idleness();
+        self.events_encoded_before(self.reader.place());
     }
 
     /// Encodes an ordinary reply.

@@ -10,6 +10,7 @@
 //!    it gets room for all its bytes. So a client that has begun a frame can always finish it, and
 //!    a fast client does not wait for slow ones.
 //! 3. Once complete, the frame queues for the request pool, and counts there until it is answered.
+//!    If a write is applied while its reply waits for a slow reader, only that reply still counts.
 
 use std::collections::VecDeque;
 use std::task::Waker;
@@ -107,14 +108,15 @@ impl Inbox {
         }
     }
 
-    /// Takes the next request. If no other is unanswered, it may wait in the pool's queue.
+    /// Takes the next request. If no other is unanswered, and there is a `waker`, it may wait in
+    /// the pool's queue.
     pub(super) fn next_request(
         &mut self,
         bytes_max: usize,
-        waker: &Waker,
+        waker: Option<&Waker>,
         now: Instant,
     ) -> Result<Next, InvalidLength> {
-        self.next_frame(bytes_max, self.costs.is_empty().then_some(waker), now)
+        self.next_frame(bytes_max, waker.filter(|_| self.costs.is_empty()), now)
     }
 
     /// Takes the connect request, or another request before the session is attached. It never
@@ -287,6 +289,14 @@ impl Inbox {
         answered > 0
     }
 
+    /// Releases the frames of applied writes whose replies cannot be encoded yet. `is_applied` has
+    /// one item for each of the oldest requests.
+    pub(super) fn release_frames(&mut self, is_applied: impl Iterator<Item = bool>) {
+        for (cost, _) in self.costs.iter_mut().zip(is_applied).filter(|(_, is_applied)| *is_applied) {
+            self.cost -= std::mem::replace(cost, REQUEST_BYTES) - REQUEST_BYTES;
+        }
+    }
+
     /// Empties the inbox. Its requests and watches count until the result is dropped.
     pub(super) fn take_charge(&mut self, budget: &ClientBudget) -> Charge {
         let bytes = self.cost + self.watch_bytes;
@@ -340,7 +350,7 @@ mod tests {
         let mut request = BytesMut::new();
         frame::put(&mut request, |out| out.resize(bytes, 0));
         loop {
-            let next = inbox.next_request(bytes, Waker::noop(), now).unwrap();
+            let next = inbox.next_request(bytes, Some(Waker::noop()), now).unwrap();
             if next != Next::Incomplete || inbox.buffer.len() >= sent {
                 return next;
             }
@@ -389,7 +399,7 @@ mod tests {
             for _ in 0..100_000 {
                 now += FAST_UPLOAD_TIMEOUT / 100;
                 let (inbox, stream, frames, unanswered) = &mut clients[random.usize(..20)];
-                let reads = match inbox.next_request(FRAME_BYTES_MAX, Waker::noop(), now).unwrap() {
+                let reads = match inbox.next_request(FRAME_BYTES_MAX, Some(Waker::noop()), now).unwrap() {
                     Next::Frame(frame) => {
                         assert_eq!(frame, frames.pop_front().unwrap(), "seed {seed}");
                         *unanswered += 1;

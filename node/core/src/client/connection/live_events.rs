@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use machine::{AclCheckCache, EventId, Identities, WatchEvent, permits};
-use proto::{Acl, ArcSlice, Id, Permissions, Zxid};
+use proto::{Acl, ArcSlice, EventKind, Id, Permissions, Zxid};
 
 use super::deliveries::EncodeStep;
 use super::{Connection, Outbox};
@@ -83,6 +83,8 @@ impl Connection<'_> {
             self.delivery_ack.event_encoded();
             self.context.metrics.watches.events_fired.inc_by(counts.sent as u64);
         }
+        self.event_progress.has_new_deletion |= counts.has_deletion;
+        self.events_encoded_before(self.reader.place());
     }
 }
 
@@ -106,6 +108,8 @@ struct EventCounts {
     /// The bytes of their frames.
     bytes: usize,
     withheld: usize,
+    /// Whether any of them, sent or withheld, is a deletion.
+    has_deletion: bool,
 }
 
 impl EventSender<'_> {
@@ -133,6 +137,7 @@ impl EventSender<'_> {
         // The client takes the zxid of a reply as seen, and would not ask for this event again.
         debug_assert!(id.zxid > self.last_reply, "an event follows a reply that shows its change");
 
+        self.counts.has_deletion |= id.kind == EventKind::Deleted;
         let identities = Identities { address: &self.client.address, authenticated: &self.identities };
         let may_read = acl.is_none_or(|acl| {
             self.acl_checks.get_or_check(acl, (), || permits(acl, identities, Permissions::READ))

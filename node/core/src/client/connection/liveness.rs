@@ -35,6 +35,10 @@ use crate::overload::budget::Progress;
 /// How often the session of a client that is held back is touched, in each timeout.
 const TOUCHES_PER_TIMEOUT: u32 = 8;
 
+/// The session timeout divided by this is how long a client that is held back waits for memory for
+/// its next reply. It may have been idle for a third of the timeout, and gives up after two thirds.
+const OVERDUE_DIVISOR: u32 = 16;
+
 /// The time in which the server fills a TCP window that has opened once.
 const BURST_TIME_MAX: Duration = Duration::from_millis(250);
 
@@ -62,6 +66,8 @@ pub(super) struct Liveness {
     steady_from: Instant,
     /// Since when the client has been held back while the member waits for memory.
     memory_wait_since: Option<Instant>,
+    /// Whether such a wait has been long, and the member has not read the socket since.
+    is_overdue: bool,
 }
 
 impl Liveness {
@@ -76,6 +82,7 @@ impl Liveness {
             stall_checked_at: now,
             steady_from: now,
             memory_wait_since: None,
+            is_overdue: false,
         }
     }
 
@@ -92,14 +99,31 @@ impl Liveness {
     /// Records whether the member reads the socket, and whether a request has begun to arrive.
     pub(super) fn set_reading(&mut self, is_reading: bool, is_within_frame: bool, now: Instant) {
         self.is_reading = is_reading;
+        self.is_overdue &= !is_reading;
         let awaits_client = self.is_write_blocked || (is_reading && is_within_frame);
         self.transfer = awaits_client.then(|| self.transfer.unwrap_or(Progress::new(now)));
     }
 
     /// Records whether the member waits for a memory pool. It follows [`Self::set_reading`].
     pub(super) fn set_waiting_for_memory(&mut self, is_waiting: bool, now: Instant) {
-        self.memory_wait_since =
-            (is_waiting && !self.is_reading).then(|| self.memory_wait_since.unwrap_or(now));
+        // While a write is blocked, the member waits for the client too, and `silent_at` applies.
+        let is_hidden = is_waiting && !self.is_reading && !self.is_write_blocked;
+        self.memory_wait_since = is_hidden.then(|| self.memory_wait_since.unwrap_or(now));
+    }
+
+    /// When such a wait makes the client overdue for a reply.
+    pub(super) fn overdue_at(&self) -> Option<Instant> {
+        Some(self.memory_wait_since.filter(|_| !self.is_overdue)? + self.timeout / OVERDUE_DIVISOR)
+    }
+
+    /// Records that the time of [`Self::overdue_at`] has come.
+    pub(super) const fn set_overdue(&mut self) {
+        self.is_overdue = true;
+    }
+
+    /// Whether the client would time out if its replies kept waiting for memory.
+    pub(super) const fn is_overdue(&self) -> bool {
+        self.is_overdue
     }
 
     /// When such a wait has held the client back for its session timeout.

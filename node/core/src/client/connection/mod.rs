@@ -19,7 +19,8 @@
 //! * [`requests`] decodes and starts requests. [`admission`] first admits each write to the log
 //!   pool, and each read to the reply pool. [`barriers`] holds back the reads that would be stale.
 //! * [`deliveries`] encodes the mailbox, and [`replay`] the missed events in it. [`live_events`]
-//!   merges the events of persistent watches into that order.
+//!   merges the events of persistent watches into that order, and [`event_progress`] tracks how
+//!   far they have come. [`refusal_pace`] slows down a client that repeats refused requests.
 //! * [`tls_records`] gives each packet of the outbox its own records, if the client uses TLS.
 //! * [`liveness`] decides whether the client is alive, and [`keep_alive`] shows the client that its
 //!   member is too. Everything except an early reply is sent in the order of the mailbox.
@@ -36,6 +37,7 @@ mod closing;
 mod deadlines;
 mod deliveries;
 pub(super) mod driver;
+mod event_progress;
 mod inbox;
 mod keep_alive;
 mod live_events;
@@ -43,6 +45,7 @@ mod liveness;
 mod outbox;
 mod phase;
 mod receive_window;
+mod refusal_pace;
 mod replay;
 mod requests;
 mod tls_records;
@@ -54,6 +57,7 @@ use std::task::Waker;
 
 use bytes::BytesMut;
 use calls::Calls;
+use event_progress::EventProgress;
 pub(super) use inbox::{Inbox, Next};
 use keep_alive::KeepAlive;
 use liveness::Liveness;
@@ -62,6 +66,7 @@ pub(super) use outbox::Outbox;
 use phase::Phase;
 use proto::request::Dialect;
 use proto::{Request, Xid};
+use refusal_pace::RefusalPace;
 use tokio::time::Instant;
 use watch_updates::WatchUpdates;
 
@@ -134,11 +139,13 @@ pub(super) struct Connection<'a> {
     awaited_replies: usize,
     /// Whether the outbox holds a large reply to a write.
     has_large_write_reply: bool,
+    refusal_pace: RefusalPace,
 
     // The events of persistent watches.
     reader: EventReader,
     /// Where the event queues ended just before the mailbox was last taken.
     end_of_events: Option<EventId>,
+    event_progress: EventProgress,
 
     // Resources shared with other connections.
     /// Its CPU time.
@@ -215,12 +222,14 @@ impl<'a> Connection<'a> {
             outbox: Outbox::new(&context.budget.replies, outbox),
             awaited_replies: 0,
             has_large_write_reply: false,
+            refusal_pace: RefusalPace::new(timeout, now),
             reader: EventReader::new(
                 context.watches.queues.clone(),
                 Arc::from(&*client.identities),
                 mailbox.waker(),
             ),
             end_of_events: None,
+            event_progress: EventProgress::default(),
             waits_for_replica: false,
             time_slice: TimeSlice::new(&context.budget.threads),
             log_share: LogShare::new(&context.budget.log, context.throttle.limits.outstanding),
@@ -229,7 +238,12 @@ impl<'a> Connection<'a> {
             liveness: Liveness::new(timeout, now),
             lease: SessionLease::new(timeout, context.consensus.confirmation_timeout(), arrived),
             keep_alive: KeepAlive::new(timeout, is_response_early, now),
-            delivery_ack: DeliveryAck::new(now.into_std(), timeout, client.catch_up.client_zxid()),
+            delivery_ack: DeliveryAck::new(
+                now.into_std(),
+                timeout,
+                client.catch_up.client_zxid(),
+                context.budget.delivery_buffer_bytes,
+            ),
             watch_updates: WatchUpdates::new(now),
             client,
             mailbox,
@@ -243,6 +257,7 @@ impl<'a> Connection<'a> {
     fn advance(&mut self, now: Instant) -> Result<bool, ConnectionEnd> {
         self.check_deadlines(now)?;
 
+        self.settle_credit();
         let intake = self.decode_requests(now)?;
         let waited_for_watches = self.waits_for_watches();
         self.waits_for_replica = false;
@@ -309,7 +324,9 @@ impl<'a> Connection<'a> {
             self.outbox.account.transferred_slowly(bytes, now);
         }
         self.keep_alive.sent(now);
-        self.delivery_ack.sent(now.into_std(), bytes, is_all_sent);
+        if let Some(zxid) = self.delivery_ack.sent(now.into_std(), bytes, is_all_sent) {
+            self.client.watch_replicator.events_received(zxid);
+        }
         if is_all_sent {
             self.traffic.all_sent();
         }
@@ -355,6 +372,11 @@ impl<'a> Connection<'a> {
         self.outbox.account.end_pass();
         self.inbox.account.end_pass();
         self.inbox.upload.end_pass();
+
+        // Otherwise the applied writes of slow readers would keep fast clients from writing.
+        if self.outbox.has_large_message() {
+            self.inbox.release_frames(self.taken.iter().filter_map(Delivery::is_short_reply_from_apply));
+        }
 
         // The reply to a multi never queues for memory, so its request counts until it is sent.
         self.has_large_write_reply &= self.outbox.has_large_message();

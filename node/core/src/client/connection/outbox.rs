@@ -52,6 +52,8 @@ pub(in crate::client) struct Outbox {
     elastic_bytes: usize,
     /// Whether the stream may still buffer bytes that it has taken.
     pub(super) needs_flush: bool,
+    /// Whether its newest reply has passed the pool's queue [on credit](super::admission).
+    pub(super) is_on_credit: bool,
 }
 
 /// A large message, behind the small ones that were unsent when it was added.
@@ -98,6 +100,7 @@ impl Outbox {
             bytes_max: SMALL_SEND_BYTES,
             elastic_bytes: 0,
             needs_flush: false,
+            is_on_credit: false,
         }
     }
 

@@ -4,14 +4,14 @@
 //! missed. The connection reads it in *steps* of a limited number of bytes, each under one read
 //! lock on the replica. After a step that leaves events over, it lets other connections run.
 //!
-//! If a replay cannot deliver even the last event of each znode, the connection proposes the expiry
-//! of its session. Nothing behind the replay is sent, because the client would take the zxid of a
-//! reply as seen, and the loss would go unnoticed after its next reconnect.
+//! If the client provably lacks a deletion that no member knows any more, the connection proposes
+//! the expiry of its session. Nothing behind the replay is sent, because the client would take the
+//! zxid of a reply as seen, and the loss would go unnoticed after its next reconnect.
 
 use consensus::Proposal;
 use machine::{DeletionForgotten, Machine, MissedEvent};
-use proto::Zxid;
 use proto::limits::CONNECTION_TIME_SLICE;
+use proto::{EventKind, Zxid};
 
 use super::Connection;
 use crate::client::close::ConnectionEnd;
@@ -44,10 +44,14 @@ impl Connection<'_> {
             } else if let Some(range) =
                 missed.replay.condensed_range().filter(|_| missed.replay.is_finished())
             {
-                self.report_condensed(machine, range);
+                self.report_condensed(machine, range, missed.replay.has_skipped_unconfirmed());
             }
             Ok(())
         })?;
+
+        if let Some(place) = missed.replay.place() {
+            self.events_encoded_before(place);
+        }
 
         // Watchers reconnect by the thousand, so even their first slices would add up to a pause.
         let is_finished = missed.replay.is_finished();
@@ -64,12 +68,14 @@ impl Connection<'_> {
         missed: &mut MissedEvents,
         bytes: usize,
     ) -> Result<(), DeletionForgotten> {
-        let Self { client, outbox, traffic, .. } = self;
+        let Self { client, outbox, traffic, event_progress, .. } = self;
         let is_late = missed.cause == CatchUpCause::Late;
 
         let mut count = 0;
         let mut sent_bytes = 0;
         let result = missed.replay.step(machine, bytes.min(outbox.space()), &mut |event: MissedEvent<'_>| {
+            event_progress.has_new_deletion |= event.kind == EventKind::Deleted;
+
             // Another watch, or the same one set again, may have fired since the reconnect.
             if is_late && event.id.is_some_and(|id| client.watcher.has_sent(id)) {
                 return;
@@ -122,7 +128,12 @@ impl Connection<'_> {
     }
 
     /// Reports that the client has received only the last event of each znode between these zxids.
-    fn report_condensed(&self, machine: &Machine, (since, until): (Zxid, Zxid)) {
+    fn report_condensed(
+        &self,
+        machine: &Machine,
+        (since, until): (Zxid, Zxid),
+        has_skipped_unconfirmed: bool,
+    ) {
         let session = self.client.session;
         self.context.metrics.watches.condensed_catch_ups.inc();
         self.context.recorder.notice(session, NoticeKind::IncompleteCatchUp { since, until });
@@ -133,6 +144,13 @@ impl Connection<'_> {
                 %session, %since,
                 "history does not cover all missed events: the client may lack deletions from before a \
                  migration or an upgrade. Let it read its znodes again"
+            );
+        } else if has_skipped_unconfirmed {
+            self.context.metrics.watches.incomplete_catch_ups.inc();
+            tracing::warn!(
+                %session, %since,
+                "history does not cover all missed events: some deletions were sent to the client before it \
+                 reconnected, and cannot be repeated. If it was not reading then, let it read its znodes again"
             );
         }
     }

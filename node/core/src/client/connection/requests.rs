@@ -70,7 +70,9 @@ impl Connection<'_> {
             if let Some(bytes) = frame::next_length(&self.inbox.buffer) {
                 self.permits.acquire_large(bytes, &self.context.metrics)?;
             }
-            let frame = match self.inbox.next_request(frame_bytes_max, &self.waker, now)? {
+            // A request that cannot start must not take memory for which others wait.
+            let waker = Some(&self.waker).filter(|_| !self.outbox.is_on_credit);
+            let frame = match self.inbox.next_request(frame_bytes_max, waker, now)? {
                 Next::Frame(frame) => frame,
                 Next::Incomplete => return Ok(Intake::NeedsData),
                 Next::HeldBack => return Ok(Intake::NeedsMemory),
@@ -80,7 +82,8 @@ impl Connection<'_> {
             self.traffic.packet_received(bytes);
             let (xid, op, body) =
                 request::read_header(frame).map_err(|Malformed| ConnectionEnd::MalformedHeader)?;
-            let request = own_requests::read_body(self.context, self.dialect, op, body);
+            let request = own_requests::read_body(self.context, self.dialect, op, body)
+                .and_then(|request| request.require_level(self.context.consensus.feature_level()));
             self.permits.large_request_received();
             match request {
                 Ok(Request::Ping) => self.keep_alive.ping_received(),
@@ -114,7 +117,7 @@ impl Connection<'_> {
     /// Starts the requests that the pipeline allows, with at most one read lock on the replica.
     /// Returns whether more may be allowed.
     pub(super) fn start_requests(&mut self, now: Instant) -> Result<bool, ConnectionEnd> {
-        if self.phase.is_closing() || !self.lease.is_valid() {
+        if self.phase.is_closing() || !self.lease.is_valid() || self.outbox.is_on_credit {
             return Ok(false);
         }
 
@@ -259,6 +262,7 @@ impl Connection<'_> {
     /// wait for the socket or for memory.
     fn answer_local_requests(&mut self, now: Instant) -> bool {
         let space = self.reply_space();
+        let is_overdue = self.liveness.is_overdue();
         let Self { context, client, pipeline, mailbox, outbox, replies, traffic, calls, waker, .. } = self;
         if space == 0 {
             return false;
@@ -291,7 +295,8 @@ impl Connection<'_> {
                     break;
                 }
 
-                may_continue = admit_reply(machine, client, pipeline.first_local(), outbox, waker);
+                may_continue =
+                    admit_reply(machine, client, pipeline.first_local(), outbox, waker, is_overdue);
                 if !may_continue {
                     break;
                 }
@@ -310,7 +315,7 @@ impl Connection<'_> {
                     mailbox.close(reason);
                     return;
                 }
-                if reply_bytes >= space {
+                if reply_bytes >= space || outbox.is_on_credit {
                     break;
                 }
             }

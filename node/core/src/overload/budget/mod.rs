@@ -41,6 +41,11 @@
 //! pool for uploads if that takes long. A value in a reply counts only after a write has replaced
 //! it ([`pinned_values`]), and other data that replies share counts once ([`shared_chunks`]).
 //!
+//! **A client that is held back still hears from its member.** Its pings wait behind its large
+//! requests, so only the reply to its oldest request can keep it from timing out. After a short
+//! wait, that reply is sent *on credit*, and the client's next request takes its place in the
+//! queue.
+//!
 //! **No wait hides a dead client.** A connection that is not read for its whole session timeout,
 //! because it waits for a pool, is closed.
 //!
@@ -75,7 +80,7 @@ pub(crate) use pool::{Charge, Pool};
 pub(crate) use progress::Progress;
 use proto::limits::{
     CATCH_UP_STEP_BYTES, CLIENT_POOL_BYTES_MAX, CLIENT_POOL_BYTES_MIN, CLIENT_POOL_DIVISOR,
-    CONNECTION_ALLOWANCE_BYTES, POOL_BYTES_PER_WIDE_WINDOW, SMALL_WRITE_BYTES_MAX,
+    CONNECTION_ALLOWANCE_BYTES, DELIVERY_BUFFER_BYTES_MAX, POOL_BYTES_PER_WIDE_WINDOW, SMALL_WRITE_BYTES_MAX,
     WRITES_IN_FLIGHT_BYTES_MAX,
 };
 pub(crate) use shared_chunks::SharedCharge;
@@ -103,6 +108,8 @@ pub struct ClientBudget {
     pub(crate) wide_windows: Semaphore,
     /// The bytes of missed events in one time slice.
     pub(crate) replay_step_bytes: usize,
+    /// The bytes that the buffers between the member and a client are assumed to hold.
+    pub(crate) delivery_buffer_bytes: u64,
 }
 
 impl Default for ClientBudget {
@@ -134,6 +141,7 @@ impl ClientBudget {
             threads: Arc::new(Pool::new(threads, 0)),
             wide_windows: Semaphore::new(bytes / POOL_BYTES_PER_WIDE_WINDOW),
             replay_step_bytes: CATCH_UP_STEP_BYTES,
+            delivery_buffer_bytes: DELIVERY_BUFFER_BYTES_MAX,
         }
     }
 

@@ -69,7 +69,12 @@ impl Pool {
     /// copying it. That needs no memory until the value is replaced. But such values must not keep
     /// the pool exhausted for a message that waits.
     pub(crate) fn admits_pinned_value(&self) -> bool {
-        !self.queue.has_waiters() && self.used() < 2 * self.limit
+        !self.queue.has_waiters() && !self.is_overdrawn()
+    }
+
+    /// Whether the messages that have not queued have taken as much again as the limit.
+    pub(crate) fn is_overdrawn(&self) -> bool {
+        self.used() >= 2 * self.limit
     }
 
     /// Whether a message beyond its share would have to queue.

@@ -17,6 +17,9 @@ use crate::events::{Event, ReaderUpdate};
 use crate::overload::budget::PinnedValue;
 use node_telemetry::metrics::CatchUpCause;
 
+/// The path of a created znode counts as short up to this length.
+const SHORT_PATH_BYTES: usize = 256;
+
 /// A message to the client, or a notice to the connection's own task.
 #[derive(Debug, PartialEq)]
 pub enum Delivery {
@@ -99,6 +102,31 @@ impl Delivery {
                 | Self::WriteReply { .. }
                 | Self::InterleavedReply { .. }
         )
+    }
+
+    /// Whether it answers a write with a few bytes, so that the write needs its memory no more.
+    /// `None` unless it answers a request that is still in the pipeline.
+    pub(crate) fn is_short_reply_from_apply(&self) -> Option<bool> {
+        match self {
+            Self::WriteReply { result: Ok(Reply::Path(path) | Reply::PathStat(path, _)), .. } => {
+                Some(path.len() <= SHORT_PATH_BYTES)
+            }
+            Self::WriteReply { result, .. } => Some(!matches!(result, Ok(Reply::Multi(_) | Reply::Data(..)))),
+            Self::InterleavedReply { .. } => Some(false),
+            _ => None,
+        }
+    }
+
+    /// Whether it refuses a request at a limit. `limit_error` is the code for Corral's own limits.
+    pub(crate) fn is_refusal(&self, limit_error: Code) -> bool {
+        let (Self::Reply { result, .. }
+        | Self::WriteReply { result, .. }
+        | Self::InterleavedReply { result, .. }) = self
+        else {
+            return false;
+        };
+        let (Err(code) | Ok(Reply::MultiFailed { code, .. })) = result else { return false };
+        [limit_error, Code::ThrottledOp, Code::QuotaExceeded].contains(code)
     }
 
     /// Its place in the order of events. Earlier events of persistent watches must be sent first.

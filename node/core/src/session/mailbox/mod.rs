@@ -198,6 +198,11 @@ impl Mailbox {
         self.state.lock().replies.held()
     }
 
+    /// Whether missed events are among the deliveries that were not taken yet.
+    pub(crate) fn has_missed_events(&self) -> bool {
+        self.state.lock().queue.iter().any(|delivery| matches!(delivery, Delivery::MissedEvents(_)))
+    }
+
     /// Whether its account in the pool for replies has this property.
     pub(crate) fn has_account(&self, has_property: impl Fn(&Account) -> bool) -> bool {
         has_property(&self.state.lock().replies)

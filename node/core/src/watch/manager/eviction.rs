@@ -10,6 +10,7 @@
 
 use std::sync::Arc;
 
+use machine::WatchKind;
 use proto::limits::{CONNECTION_WATCH_BYTES_MIN, WATCH_EVICTION_REPORTED};
 use tokio::time::Instant;
 
@@ -92,9 +93,12 @@ impl Watcher {
         self.manager.memory.may_replicate(self.manager.state.lock().table.bytes_of(self.id))
     }
 
-    /// Returns whether it has room for another persistent watch of this connection.
-    pub(crate) fn may_add_persistent(&self) -> bool {
-        self.manager.memory.may_add_persistent(self.manager.state.lock().table.bytes_of(self.id))
+    /// Returns whether it has room for this persistent watch. One that the connection has needs
+    /// none, and Curator's caches add theirs again after each reconnect.
+    pub(crate) fn may_add_persistent(&self, path: &str, kind: WatchKind) -> bool {
+        let table = &self.manager.state.lock().table;
+        self.manager.memory.may_add_persistent(table.bytes_of(self.id))
+            || table.has(self.id, path, kind.into())
     }
 }
 
