@@ -173,9 +173,8 @@ impl Consensus {
     /// The barrier for a read that has just arrived, if it would miss a write that another member
     /// may have answered already. It opens within an election timeout. Needs no leader.
     pub fn barrier_for(&self, read: &Read, session: SessionId) -> Option<ReadBarrier> {
-        let owns_znodes =
-            |owner| self.try_read(|machine| machine.ephemerals_of(owner).next().is_some()).unwrap_or(true);
-        self.member.node.election.unapplied().barrier_for(read, session, owns_znodes)
+        let node = &self.member.node;
+        node.election.unapplied().barrier_for(read, session, &node.replica)
     }
 
     /// Checks that the members of this scope are in sync.

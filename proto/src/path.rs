@@ -76,6 +76,17 @@ pub fn is_within(path: &str, root: &str) -> bool {
     root == "/" || path.strip_prefix(root).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
+/// Returns how many levels `path` is below `root`: 0 for the root itself, and 1 for a child. `None`
+/// if it is not [within](is_within) the root.
+pub fn depth_below(path: &str, root: &str) -> Option<usize> {
+    let levels = |rest: &str| rest.bytes().filter(|byte| *byte == b'/').count();
+    match root {
+        _ if path == root => Some(0),
+        "/" => Some(levels(path)),
+        _ => path.strip_prefix(root).filter(|rest| rest.starts_with('/')).map(levels),
+    }
+}
+
 /// The counter at the end of a sequential name.
 pub fn sequence_number(name: &str) -> Option<u64> {
     let digits = name.get(name.len().checked_sub(10)?..)?;

@@ -70,6 +70,8 @@ mod walks;
 mod watch;
 mod znode;
 
+use std::collections::BTreeSet;
+
 use proto::request::Read;
 use proto::{ClusterId, Code, Permissions, Reply, SessionId, Text, ZnodePath, Zxid};
 
@@ -207,6 +209,11 @@ impl Machine {
     /// A session's ephemeral znodes, ordered by path.
     pub fn ephemerals_of(&self, session: SessionId) -> impl Iterator<Item = &ZnodePath> {
         self.tree.ephemerals(session)
+    }
+
+    /// Whether one of these sessions owns the znode at `root`, or one at most `depth` levels below.
+    pub fn has_ephemeral_within(&self, root: &str, depth: usize, owners: &BTreeSet<SessionId>) -> bool {
+        query::has_ephemeral_within(&self.tree, root, depth, owners)
     }
 
     /// All live sessions, in no particular order.

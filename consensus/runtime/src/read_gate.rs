@@ -35,16 +35,21 @@ impl ReadGate {
         ClosedGate(self)
     }
 
+    /// Returns whether a reader is in a long wait.
+    pub fn is_closed(&self) -> bool {
+        self.waiting_threads.load(Relaxed) > 0
+    }
+
     /// Returns whether the gate is open. If not, `waker` is woken when it is worth asking again.
     pub fn is_open(&self, waker: &Waker) -> bool {
-        if self.waiting_threads.load(Relaxed) == 0 {
+        if !self.is_closed() {
             return true;
         }
 
         // Check again under the mutex. If the gate has opened in between, nobody would wake the
         // task.
         let mut tasks = self.tasks.lock();
-        let is_open = self.waiting_threads.load(Relaxed) == 0;
+        let is_open = !self.is_closed();
         if !is_open {
             tasks.push(waker.clone());
         }

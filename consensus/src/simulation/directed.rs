@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
-use runtime::ElectionTimeouts;
 use runtime::injected_bugs::Bug;
 use runtime::rng::SimRng;
+use runtime::{ElectionTimeouts, LogRetention};
 use tokio::time::sleep;
 
 use super::cluster::SimCluster;
@@ -25,6 +25,10 @@ pub const LEASE_BUGS: [Bug; 1] = [Bug::LeaseTooLong];
 /// Bugs that `make simulate-sessions SIMULATION=linearizable` finds.
 pub const LINEARIZABILITY_BUGS: [Bug; 1] = [Bug::ReadJoinsEarlierIndex];
 
+/// Bugs that `make simulate-sessions SIMULATION=read_waits` finds: a read waits without a cause, or
+/// does not wait.
+pub const READ_WAIT_BUGS: [Bug; 2] = [Bug::SessionEndTouchesAllReads, Bug::SessionEndTouchesNoRead];
+
 /// The `tickTime`, the `syncLimit` and the network round trips of an ensemble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Configuration {
@@ -36,6 +40,8 @@ pub enum Configuration {
     LongSyncLimit,
     /// Drawn from the seed.
     Drawn,
+    /// Like `Drawn`, but as in production, no member needs a snapshot without a fault.
+    DrawnWithWholeLog,
 }
 
 /// The controls of a running ensemble.
@@ -61,6 +67,11 @@ pub fn run_directed(
             Configuration::Single => [unstarted.voters, unstarted.observers, unstarted.size] = [1, 0, 1],
             Configuration::LongSyncLimit => unstarted.sync_limit = Duration::from_secs(30),
             Configuration::Drawn => unstarted.draw_configuration(),
+            Configuration::DrawnWithWholeLog => {
+                unstarted.draw_configuration();
+                unstarted.retention =
+                    LogRetention { snapshot_every: 10_000, keep: 10_000, bytes_max: u64::MAX };
+            }
         }
 
         cluster.clear_network_faults();

@@ -50,7 +50,8 @@ mod workload;
 
 pub use configuration::draw_session_timeout;
 pub use directed::{
-    Configuration, Controls, LEASE_BUGS, LINEARIZABILITY_BUGS, SESSION_CLOCK_BUGS, run_directed,
+    Configuration, Controls, LEASE_BUGS, LINEARIZABILITY_BUGS, READ_WAIT_BUGS, SESSION_CLOCK_BUGS,
+    run_directed,
 };
 pub use run::{CACHE_BUGS, SESSION_BUGS, SimResult, run_with_workload};
 pub use runtime::tiny_stores::has_tiny_stores;

@@ -18,26 +18,32 @@
 //!    entries are applied, that costs one comparison.
 //! 3. Otherwise the first such read decodes those entries into their [`Footprint`]s. So a member
 //!    without readers decodes nothing twice.
-//! 4. If a footprint touches the read, it waits until everything that was announced at its arrival
-//!    is [applied](UnappliedEntries::applied), but no longer than an election timeout.
+//! 4. If a footprint touches the [`reach`] of the read, it waits until everything that was
+//!    announced at its arrival is [applied](UnappliedEntries::applied), but no longer than an
+//!    election timeout.
 //!
 //! No guarantee rests on this wait. A write can still be answered before a distant member has heard
 //! of it, which only a read index rules out. Without one, each write would have to wait for every
 //! member that serves reads, including a dead one.
 
 mod footprint;
+mod reach;
+#[cfg(test)]
+mod tests;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use machine::Machine;
 use openraft::LogIdOptionExt;
 use parking_lot::Mutex;
 use proto::SessionId;
 use proto::request::Read;
 use runtime::read_barrier::ReadBarrier;
 use storage::log::LogView;
-use storage::raft::types::{LogId, Payload};
+use storage::raft::types::{LogId, Payload, term_of};
+use storage::replica::Replica;
 use tokio::time::Instant;
 
 use self::footprint::Footprint;
@@ -54,9 +60,16 @@ struct Shared {
     /// Whether an announced entry is not applied. It changes only under the lock of `progress`.
     has_any: AtomicBool,
     progress: Mutex<Progress>,
-    /// Consecutive entries by their index. Only readers take this lock, so decoding never blocks
-    /// Raft.
-    footprints: Mutex<VecDeque<(u64, Footprint)>>,
+    /// Only readers take this lock, so decoding never blocks Raft.
+    decoded: Mutex<DecodedEntries>,
+}
+
+#[derive(Debug, Default)]
+struct DecodedEntries {
+    /// The term of the leader that has announced them. The next leader may replace them.
+    term: u64,
+    /// Consecutive entries by their index.
+    footprints: VecDeque<(u64, Footprint)>,
 }
 
 #[derive(Debug, Default)]
@@ -75,7 +88,7 @@ impl UnappliedEntries {
             timeouts,
             has_any: AtomicBool::new(false),
             progress: Mutex::default(),
-            footprints: Mutex::default(),
+            decoded: Mutex::default(),
         }))
     }
 
@@ -106,7 +119,7 @@ impl UnappliedEntries {
         &self,
         read: &Read,
         session: SessionId,
-        owns_znodes: impl Fn(SessionId) -> bool,
+        replica: &Replica,
     ) -> Option<ReadBarrier> {
         if !self.0.has_any.load(Ordering::Acquire) {
             return None;
@@ -121,12 +134,19 @@ impl UnappliedEntries {
             (progress.applied, progress.announced)
         };
 
-        let touches = |footprint: &Footprint| footprint.touches(read, session, &owns_znodes);
-        if self.has_entry(applied, announced, touches) { self.barrier_at(announced) } else { None }
+        // Most reads are cleared without the replica's lock. During a long apply, the read must
+        // wait anyway, and its connection must not block.
+        let is_touched = |replica: Option<&Machine>| {
+            self.has_entry(applied, announced, |footprint| footprint.touches(read, session, replica))
+        };
+        let must_wait = is_touched(None)
+            && (replica.read_gate.is_closed() || replica.read_blocking(|machine| is_touched(Some(machine))));
+        if must_wait { self.barrier_at(announced) } else { None }
     }
 
     /// Whether the footprint of an entry after `applied` and up to `announced` meets `condition`.
     /// An entry that has left the log's cache meets any, because a read must not wait for the disk.
+    /// That happens only if apply is far behind.
     fn has_entry(
         &self,
         applied: Option<LogId>,
@@ -134,7 +154,11 @@ impl UnappliedEntries {
         condition: impl Fn(&Footprint) -> bool,
     ) -> bool {
         let first = applied.next_index();
-        let mut footprints = self.0.footprints.lock();
+        let DecodedEntries { term, footprints } = &mut *self.0.decoded.lock();
+        if *term < term_of(announced) {
+            *term = term_of(announced);
+            footprints.clear();
+        }
         while footprints.pop_front_if(|(index, _)| *index < first).is_some() {}
 
         let undecoded = footprints.back().map_or(first, |(index, _)| index + 1)..announced.next_index();

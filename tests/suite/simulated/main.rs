@@ -17,6 +17,7 @@ mod lease;
 mod linearizable_reads;
 mod members;
 mod overload;
+mod read_waits;
 mod session_bounds;
 mod slow_reconnects;
 mod workload;

@@ -2,7 +2,10 @@
 
 mod keeper;
 
+use std::collections::BTreeSet;
+
 use proto::limits::MULTI_READ_BYTES_MAX;
+use proto::path::depth_below;
 use proto::request::Read;
 use proto::{Code, OpCode, Permissions, Reply, SessionId, Text, ZnodePath};
 
@@ -110,6 +113,33 @@ pub(crate) fn find<'a>(
 pub(crate) fn lookup<'a>(tree: &'a Tree, path: &str) -> Option<&'a Znode> {
     // ZooKeeper stores the root under both names.
     tree.get(if path.is_empty() { "/" } else { path })
+}
+
+/// Whether one of the `owners` owns the znode at `root`, or one at most `depth` levels below it.
+pub(crate) fn has_ephemeral_within(
+    tree: &Tree,
+    root: &str,
+    depth: usize,
+    owners: &BTreeSet<SessionId>,
+) -> bool {
+    let is_owned = |znode: &Znode| znode.kind().owner().is_some_and(|owner| owners.contains(&owner));
+    let Some(znode) = tree.get(root) else { return false };
+    if znode.is_leaf() || depth == 0 {
+        return is_owned(znode);
+    }
+
+    // Either side may be large, so the search goes through the smaller one.
+    let children = znode.children_count();
+    let owned = || owners.iter().map(|owner| tree.ephemerals_count_of(*owner)).sum();
+    if depth == 1 && (children <= owners.len() || children <= owned()) {
+        return znode.children().filter_map(|child| tree.get(child)).any(is_owned);
+    }
+
+    let prefix = format!("{}/", root.trim_end_matches('/'));
+    owners.iter().any(|owner| {
+        let mut below = tree.ephemerals_from(*owner, &prefix).map_while(|path| depth_below(path, root));
+        below.any(|levels| levels <= depth)
+    })
 }
 
 /// The opcode of a read in a multiRead result; `None` if the read is not allowed there.
