@@ -125,8 +125,11 @@ impl BuildSchedule {
     /// The configuration of a member with this build.
     pub(super) fn config(&self, build: MemberBuild, bug: Option<Bug>) -> FeatureLevelConfig {
         let BuildMix { raise_after, may_raise, .. } = *self.0.lock();
-        let allowed =
-            if may_raise && bug != Some(Bug::OldDeletionsDropped) { build.newest } else { PREVIOUS };
+        let allowed = match bug {
+            Some(Bug::OldDeletionsDropped) => FeatureLevel::OLDEST_SERVED,
+            _ if may_raise => build.newest,
+            _ => PREVIOUS,
+        };
         FeatureLevelConfig {
             newest: build.newest,
             allowed: allowed.number(),

@@ -21,7 +21,7 @@ impl SimCluster {
         }
 
         if self.rng.chance(500) {
-            self.network.pipeline_streams();
+            self.network.pipeline_streams(8);
         }
 
         let between_voters = any_of(&[0, 0, 0, 10, 60]);

@@ -40,8 +40,9 @@ pub enum Configuration {
     LongSyncLimit,
     /// Drawn from the seed.
     Drawn,
-    /// Like `Drawn`, but as in production, no member needs a snapshot without a fault.
-    DrawnWithWholeLog,
+    /// Like `Drawn`, but as in production, no member needs a snapshot without a fault, and no
+    /// message waits for the arrival of an earlier one.
+    DrawnWithRoom,
 }
 
 /// The controls of a running ensemble.
@@ -67,8 +68,9 @@ pub fn run_directed(
             Configuration::Single => [unstarted.voters, unstarted.observers, unstarted.size] = [1, 0, 1],
             Configuration::LongSyncLimit => unstarted.sync_limit = Duration::from_secs(30),
             Configuration::Drawn => unstarted.draw_configuration(),
-            Configuration::DrawnWithWholeLog => {
+            Configuration::DrawnWithRoom => {
                 unstarted.draw_configuration();
+                unstarted.network.pipeline_streams(usize::MAX);
                 unstarted.retention =
                     LogRetention { snapshot_every: 10_000, keep: 10_000, bytes_max: u64::MAX };
             }

@@ -63,7 +63,7 @@ fn needless_wait_and_missing_wait_are_found() {
 fn run(seed: u64, bug: Option<Bug>, verbose: bool) -> SimResult {
     let members = Members::new(Stores::Usual, CpuCosts::default());
     let workload = Arc::new(SessionWorkload::with_members(members, false, false));
-    run_directed(seed, bug, verbose, Configuration::DrawnWithWholeLog, workload.clone(), &|sim, controls| {
+    run_directed(seed, bug, verbose, Configuration::DrawnWithRoom, workload.clone(), &|sim, controls| {
         let trial =
             Trial { workload: workload.clone(), rng: sim.rng(), is_over: Cell::new(false), sim, controls };
         Box::pin(async move {

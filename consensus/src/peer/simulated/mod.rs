@@ -143,9 +143,9 @@ impl SimNetwork {
         self.0.state.lock().has_proxies = true;
     }
 
-    /// Lets the messages of later streams follow each other closely, as with a large TCP window.
-    pub(crate) fn pipeline_streams(&self) {
-        self.0.state.lock().bulk_in_flight = 8;
+    /// Lets this many messages of later streams follow each other closely, as a TCP window does.
+    pub(crate) fn pipeline_streams(&self, messages: usize) {
+        self.0.state.lock().bulk_in_flight = messages;
     }
 
     /// The time without an answer after which a connection is closed.

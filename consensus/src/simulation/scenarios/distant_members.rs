@@ -25,7 +25,7 @@ pub(super) fn distant_members(bug: Option<Bug>, voters: u64, observers: u64) -> 
     Arc::get_mut(&mut cluster).unwrap().observers = observers;
 
     cluster.network.set_faults(NetworkFaults { delay: 0..1, late: 0, lost: 0, duplicated: 0 });
-    cluster.network.pipeline_streams();
+    cluster.network.pipeline_streams(8);
     cluster.links().for_each(|(one, other)| cluster.network.set_round_trip(one, other, ROUND_TRIP));
     for member in 1..=voters + observers {
         cluster.log(member).set_write_millis(FSYNC_MILLIS..FSYNC_MILLIS + 1);

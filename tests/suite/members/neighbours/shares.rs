@@ -69,7 +69,8 @@ fn slow_readers_of_large_values_delay_no_other_read_and_no_reconnect() {
 /// The pings of such a client are behind its large writes, so only a reply can keep it connected.
 #[test]
 fn client_that_is_held_back_gets_its_replies_while_slow_readers_fill_the_pool() {
-    const READERS: usize = 45;
+    // Their replaced values fill the pool, but not twice: then the member would close some of them.
+    const READERS: usize = 30;
     let ensemble = start(1, "corral.memoryMaxMiB=204");
     let value = vec![7; VALUE_BYTES];
     let batch = |number: usize| {

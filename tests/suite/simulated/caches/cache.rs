@@ -56,6 +56,8 @@ struct Cache {
     loaded_at: i64,
     /// Whether it sends only pings, so that the zxid which it names stays old.
     only_listens: bool,
+    /// Its longest pause or absence, in milliseconds.
+    absence_max: u64,
 }
 
 impl Cache {
@@ -63,7 +65,8 @@ impl Cache {
         let session = Session::new(testbed.clone());
         let wanted = (0..session.rng.in_range(1..4)).map(|_| session.rng.choose(&WATCHES)).collect();
         let only_listens = session.rng.chance(500);
-        Self { testbed, session, wanted, loaded_at: 0, only_listens }
+        let absence_max = session.rng.choose(&[20, 500, 4_000]);
+        Self { testbed, session, wanted, loaded_at: 0, only_listens, absence_max }
     }
 
     async fn act(&mut self) -> Result<Progress, Interruption> {
@@ -83,7 +86,7 @@ impl Cache {
             return Ok(Progress::Compared);
         }
 
-        let absence = session.rng.millis(0..session.rng.choose(&[20, 100, 500, 4_000]));
+        let absence = session.rng.millis(0..session.rng.choose(&[20, self.absence_max]));
         match session.rng.in_range(0..10) {
             0 => {
                 session.disconnect();

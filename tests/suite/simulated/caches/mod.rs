@@ -189,7 +189,11 @@ async fn write(testbed: Arc<Testbed>, is_over: &watch::Receiver<bool>) -> i64 {
         match result.await {
             // A write over the present connection comes after all writes over earlier ones.
             Ok(reply) if is_last => return reply.zxid,
-            Ok(_) | Err(Interruption::Disconnected) => sleep(session.rng.millis(0..25)).await,
+            Ok(_) | Err(Interruption::Disconnected) => {
+                // During a long pause, a cache can reconnect without missing anything.
+                let pause_max = if session.rng.chance(30) { 600 } else { 25 };
+                sleep(session.rng.millis(0..pause_max)).await;
+            }
             Err(Interruption::Expired) => session = Session::new(testbed.clone()),
         }
     }
