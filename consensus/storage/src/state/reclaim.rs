@@ -28,8 +28,8 @@ use crate::replica::Replica;
 /// low disk must free to recover.
 const GARBAGE_UNITS_MIN: u64 = 4;
 
-/// Time between two passes without further deletes. The first one may have freed nothing, because
-/// a backup was still reading the records or the disk was full.
+/// The shortest time between two passes without further deletes. The first one may have freed
+/// nothing, because a backup was still reading the records or the disk was full.
 const REPEAT_AFTER: Duration = Duration::from_secs(10);
 
 /// Runs until the store closes.
@@ -38,6 +38,7 @@ pub async fn reclaim_space(store: StateStore, disk_space: Arc<DiskSpace>, replic
     // The largest size of the state since the last pass began.
     let mut peak = 0;
     let mut last_step: Option<Instant> = None;
+    let mut repeats = Repeats::default();
     let mut pass = Pass::default();
 
     loop {
@@ -54,6 +55,7 @@ pub async fn reclaim_space(store: StateStore, disk_space: Arc<DiskSpace>, replic
         // the history of multis and of long paths, which is no garbage.
         if pass.is_done() && !is_urgent && blob_bytes(&store).await < 2 * (stats.total_bytes() + garbage_min)
         {
+            repeats = Repeats::default();
             continue;
         }
 
@@ -63,18 +65,23 @@ pub async fn reclaim_space(store: StateStore, disk_space: Arc<DiskSpace>, replic
         // `is_bloated` misses garbage in files that compress well.
         let has_shrunk = peak - live >= garbage_min;
         let is_bloated = database.file_bytes() >= live + garbage_min;
-        let is_repeat_due = pass.is_done() && last_step.is_none_or(|at| at.elapsed() >= REPEAT_AFTER);
+        let pause = if is_urgent || has_shrunk { REPEAT_AFTER } else { repeats.pause() };
+        let is_repeat_due = pass.is_done() && last_step.is_none_or(|at| at.elapsed() >= pause);
         let starts_pass = (has_shrunk && is_urgent) || (is_bloated && is_repeat_due);
         if starts_pass {
             peak = live;
+            repeats.pass_begins(database.file_bytes(), is_urgent || has_shrunk);
         } else if pass.is_done() {
             continue;
         }
 
-        let step = runtime::blocking(move || pass.step(&database, starts_pass).map(|()| pass));
+        let step = move || pass.step(&database, starts_pass).map(|()| (pass, database.file_bytes()));
         // The next flush for Raft reports a failed disk.
-        let Ok(rest) = step.await else { return };
+        let Ok((rest, file_bytes)) = runtime::blocking(step).await else { return };
         pass = rest;
+        if pass.is_done() {
+            repeats.pass_ends(file_bytes);
+        }
         last_step = Some(Instant::now());
     }
 }
@@ -84,6 +91,32 @@ async fn blob_bytes(store: &StateStore) -> u64 {
     let store = store.clone();
     let measure = move || Ok(store.database().map_or(0, |database| database.blob_files().live_bytes()));
     runtime::blocking(measure).await.unwrap_or(0)
+}
+
+/// Doubles the pause after each pass that has freed little. Files can look bloated without any
+/// garbage: the memory has a large ACL once, but each record has its own copy.
+#[derive(Debug, Default)]
+struct Repeats {
+    /// The passes in a row that have freed less than a quarter of the files.
+    in_vain: u32,
+    bytes_before: u64,
+}
+
+impl Repeats {
+    const fn pass_begins(&mut self, file_bytes: u64, has_new_cause: bool) {
+        self.bytes_before = file_bytes;
+        if has_new_cause {
+            self.in_vain = 0;
+        }
+    }
+
+    const fn pass_ends(&mut self, file_bytes: u64) {
+        self.in_vain = if file_bytes > self.bytes_before / 4 * 3 { self.in_vain + 1 } else { 0 };
+    }
+
+    const fn pause(&self) -> Duration {
+        REPEAT_AFTER.saturating_mul(2_u32.saturating_pow(self.in_vain))
+    }
 }
 
 /// One compaction of the whole state.
@@ -134,6 +167,19 @@ impl Pass {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn passes_that_free_nothing_become_rare_until_there_is_garbage() {
+        let mut repeats = Repeats::default();
+        let mut pause_after = |before, after, has_new_cause| {
+            repeats.pass_begins(before, has_new_cause);
+            repeats.pass_ends(after);
+            repeats.pause().as_secs()
+        };
+        assert_eq!([(); 4].map(|()| pause_after(400, 390, false)), [20, 40, 80, 160]);
+        assert_eq!(pause_after(400, 400, true), 20);
+        assert_eq!(pause_after(400, 200, false), 10);
+    }
 
     #[test]
     fn pass_spreads_from_the_last_delete_over_all_slices() {
