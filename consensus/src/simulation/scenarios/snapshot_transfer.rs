@@ -59,6 +59,9 @@ async fn purge_without_a_member(
     all_serve(&cluster, &[1, 2, 3]).await;
     let leader = leader(&cluster, &[1, 2, 3]).await;
 
+    // The leader may open its snapshot as soon as it has purged.
+    (1..=3).for_each(|member| cluster.state(member).set_read_millis(READ_TIME));
+
     let (absent, _) = others(leader);
     leave(&cluster, absent);
     let next_index = cluster.log(absent).last_durable().map(|last| last.index() + 1);
@@ -70,7 +73,6 @@ async fn purge_without_a_member(
         assert!(round < ROUNDS, "the log is not purged");
     }
 
-    (1..=3).for_each(|member| cluster.state(member).set_read_millis(READ_TIME));
     (cluster, leader, absent)
 }
 
