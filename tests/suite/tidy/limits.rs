@@ -44,7 +44,8 @@ fn worst_case_fits_the_memory_at_every_size() {
 
 fn request_limits() -> String {
     format!(
-        "| request size, `jute.maxbuffer` | {request} | the connection is closed |\n\
+        "| request size, `jute.maxbuffer` | {request} | as in ZooKeeper, the connection is closed, so its other \
+         requests fail with `ConnectionLoss`, and a `LeaderLatch` steps down |\n\
          | reply to a multiRead | {multi_read} | the connection is closed |\n\
          | bytes of a path × its levels | {path} | `BadArguments` (-8) |\n\
          | entries that `auth` stands for | {acl} in one ACL, and {all_acls} in one request \
@@ -99,14 +100,15 @@ fn watch_limits() -> String {
          | replicated one-shot watches | {of_session} for one session. For all sessions, 1/{divisor} of the \
          [memory limit](sizing.md#memory-limit), and at most {of_all} \
          | as in ZooKeeper, further ones are lost if the client reconnects and does not list them |\n\
-         | persistent watches | 1/{persistent_divisor} of the memory limit. One connection may have as much as \
-         it leaves, and always about fifty | `addWatch` fails with [`SystemError` (-1)](#the-error-at-a-limit), \
+         | persistent watches | 1/{persistent_divisor} of the memory limit. One connection may take as much as \
+         remains free for the others, and always about fifty watches | `addWatch` fails with [`SystemError` (-1)](#the-error-at-a-limit), \
          unless the session already has that watch |\n\
          | history of changes, for missed events | {changes} changes, or {change_bytes} \
          | a watcher receives [the last event of each znode](../../proto/protocol.md#145-beyond-the-history) |\n\
          | older deletions below persistent watches | {deletions}, or down to {deletions_min} if long paths \
-         fill the history | an eighth is freed: first the deletions that all their watchers have, and then the \
-         oldest of the path with the most. A session that has missed those expires |\n",
+         fill the history | the members forget the deletions that every watcher has received. If that \
+         frees less than an eighth, the watched path with the most deletions forgets its oldest, and a \
+         session that has missed those expires |\n",
         divisor = limits::REPLICATED_WATCHES_DIVISOR,
         persistent_divisor = limits::PERSISTENT_WATCHES_DIVISOR,
         of_session = count(limits::WATCHES_PER_SESSION_MAX),
