@@ -27,6 +27,10 @@ const WATCHES: [(Watch, &str); 6] = [
     (Watch::Persistent, "/c/b/0"),
 ];
 
+/// A log keeps at least this many of its newest deletions, so a client that lacks fewer has lost
+/// none. Any reconnect misses a few.
+const LACKING_MIN: usize = 16;
+
 /// Keeps one cache after another, until one is compared with the tree.
 pub(super) async fn run(testbed: Arc<Testbed>) {
     let mut cache = Cache::new(testbed.clone());
@@ -54,8 +58,6 @@ struct Cache {
     wanted: Vec<(Watch, &'static str)>,
     /// The zxid of the reply to the last `addWatch`.
     loaded_at: i64,
-    /// Whether it sends only pings, so that the zxid which it names stays old.
-    only_listens: bool,
     /// Its longest pause or absence, in milliseconds.
     absence_max: u64,
 }
@@ -64,9 +66,8 @@ impl Cache {
     fn new(testbed: Arc<Testbed>) -> Self {
         let session = Session::new(testbed.clone());
         let wanted = (0..session.rng.in_range(1..4)).map(|_| session.rng.choose(&WATCHES)).collect();
-        let only_listens = session.rng.chance(500);
         let absence_max = session.rng.choose(&[20, 500, 4_000]);
-        Self { testbed, session, wanted, loaded_at: 0, only_listens, absence_max }
+        Self { testbed, session, wanted, loaded_at: 0, absence_max }
     }
 
     async fn act(&mut self) -> Result<Progress, Interruption> {
@@ -94,7 +95,7 @@ impl Cache {
             }
             1 => sleep(absence).await,
             2 => drop(session.call(&Op::ping()).await?),
-            3..6 if !self.only_listens => drop(session.call(&Op::exists("/", false)).await?),
+            3..6 if !session.only_listens => drop(session.call(&Op::exists("/", false)).await?),
             _ => drop(session.receive(session.rng.millis(1..100)).await?),
         }
         Ok(Progress::Running)
@@ -170,16 +171,16 @@ impl Cache {
         })
     }
 
-    /// An expiry needs a watched deletion that has left the history, and that the client lacks.
+    /// An expiry needs watched deletions that have left the history, and that the client lacks.
     fn check_expiry(&self) {
         let Testbed { sim, applied, .. } = &*self.testbed;
-        let mut deletions = applied.old_deletions_after(self.session.request.last_zxid);
+        let deletions = applied.old_deletions_after(self.session.request.last_zxid);
 
         // A watch counts even if the reply to its `addWatch` was lost.
         let was_adding = !self.wanted.is_empty();
-        if !deletions
-            .any(|deletion| (was_adding || self.covers(deletion.path)) && !self.has_heard_of(deletion))
-        {
+        let is_lacking =
+            |deletion: &Change| (was_adding || self.covers(deletion.path)) && !self.has_heard_of(*deletion);
+        if deletions.filter(is_lacking).count() < LACKING_MIN {
             sim.report_violation(&format!(
                 "the session of {:?} has expired without a loss",
                 self.session.watches

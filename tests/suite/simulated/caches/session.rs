@@ -53,6 +53,8 @@ pub(super) struct Session {
     reconnect_behavior: ReconnectBehavior,
     /// The events that the caller has not taken.
     pub(super) events: Vec<ReceivedEvent>,
+    /// Whether it sends only pings once it has its watches, so that the zxid it names stays old.
+    pub(super) only_listens: bool,
 }
 
 impl Session {
@@ -61,7 +63,8 @@ impl Session {
         let reconnect_behavior = rng.choose(&[ReconnectBehavior::SetWatches2, ReconnectBehavior::Nothing]);
         let (connection, watches, events) = Default::default();
         let request = ConnectRequest::new(TIMEOUT_MS);
-        Self { testbed, rng, request, connection, watches, reconnect_behavior, events }
+        let only_listens = rng.chance(500);
+        Self { testbed, rng, request, connection, watches, reconnect_behavior, events, only_listens }
     }
 
     /// Connects to a random member, unless there is a connection.
@@ -78,10 +81,14 @@ impl Session {
         let (connection, response) = connected.map_err(|_| Interruption::Disconnected)?;
         self.request.accept(&response).or(Err(Interruption::Expired))?;
         self.connection = Some(connection);
-        if let Some(list) =
+
+        let first_request = if self.only_listens {
+            Some(Op::ping())
+        } else {
             self.reconnect_behavior.request(self.request.last_zxid, self.watches.iter().copied())
-        {
-            self.call(&list).await?;
+        };
+        if let Some(request) = first_request {
+            self.call(&request).await?;
         }
         Ok(())
     }
