@@ -32,7 +32,8 @@ def main() -> None:
         if command == "read":
             client.exists(path)
         else:
-            recipe = client.Party(path, DATA).join if command == "register" else client.Lock(path, DATA).acquire
+            is_member = command == "register"
+            recipe = client.Party(path, DATA).join if is_member else client.Lock(path, DATA).acquire
             threading.Thread(target=repeat_until_done, args=[recipe], daemon=True).start()
         print(client.client_id[0], flush=True)
 
