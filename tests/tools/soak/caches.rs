@@ -82,7 +82,8 @@ impl Caches {
         let (mut watcher, response) =
             Connection::connect(returns_to, &ConnectRequest::resume(&session, seen));
         assert_eq!(response.session, session.session, "the absent watcher has expired");
-        let (events, _) = watcher.call_with_events(&Op::close_session());
+        let (events, _) = watcher.call_with_events(&Op::exists("/jobs", false));
+        watcher.succeed(&Op::close_session());
         let deleted = BTreeSet::from_iter(events.into_iter().filter(|(kind, _)| *kind == DELETED));
         assert_eq!(deleted.len(), MISSED_JOBS, "deletions that the absent watcher has received");
 
