@@ -23,7 +23,7 @@ pub fn limit_or(limit: usize, tiny: usize) -> usize {
 pub fn set_limits(machine: &mut Machine) {
     let history = HistoryLimits::default();
     let changes = limit_or(history.changes, 24);
-    // Half of a full log must hold more deletions than a connection can lose, as in production.
+    // Half of a full log must hold more deletions than the buffers of a connection.
     let deletions_bytes = limit_or(history.deletions_bytes as usize, 16_000) as u64;
     machine.set_history_limits(HistoryLimits { changes, deletions_bytes, ..history });
     let watches = WatchLimits::default();
